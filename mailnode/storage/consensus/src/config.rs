@@ -15,16 +15,16 @@ use crate::transport::peer_stream::PeerConnection;
 /// How many entries a replica may lag and still count as caught up; under load it always lags a little.
 pub(crate) const CAUGHT_UP_LAG: u64 = 512;
 
-/// How much applied log is kept for followers that are behind. What is older is purged, and a follower that still
-/// needs it gets a snapshot. The log is kept as long as neither bound is passed.
+/// How much applied log is retained for lagging followers. Entries beyond either bound are purged, and a follower that
+/// still needs them gets a snapshot.
 ///
-/// The bytes are those of the whole node, counted in segments of its journal: they bound what is looked through when the
-/// node starts, and idle groups must not hold on to old segments. A follower needs what was written while it was away
-/// for a restart: 1 GiB is most of a minute at 20 MB/s, more than such a cluster accepts for long, and hours of an
-/// ordinary day. For whoever was away longer a snapshot is no detour, and the bodies in it are on this disk anyway.
+/// The byte limit applies to the whole node and is counted in journal segments: it bounds the replay at startup, and
+/// idle groups must not pin old segments. A follower needs the entries written during its restart. 1 GiB is most of a
+/// minute at 20 MB/s, which is more than such a cluster sustains, and hours of an ordinary day. After a longer absence
+/// a snapshot costs no more, and its bodies are on this disk anyway.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogRetention {
-    /// Entries a group; each takes some 40 bytes of memory.
+    /// Entries per group; each takes about 40 bytes of memory.
     pub entries: u64,
     /// Bytes of the node's journal, by length of its segments; the newest segment is always kept.
     pub bytes: u64,
@@ -37,27 +37,28 @@ pub struct Config {
     pub node: NodeId,
     /// Cluster id. Nodes with another one are refused, so that two clusters whose addresses were mixed up never merge.
     pub cluster: String,
-    /// Version told to peers.
+    /// The version that is reported to peers.
     pub version: String,
     /// The format levels that this program reads and writes; by default those of 0.1.0.
     pub levels: Levels,
-    /// What was last given to [`StateMachine::reach_level`](crate::StateMachine::reach_level) on this disk; on an empty one
-    /// the lowest of `levels`.
+    /// The last level passed to [`StateMachine::reach_level`](crate::StateMachine::reach_level) on this disk; on an
+    /// empty disk, the lowest of `levels`.
     pub level: u32,
     /// All nodes, as this one knows them when it starts.
     pub topology: Topology,
     /// Number of partitions that the cluster is created with: groups 1 to this. Group 0 always exists. It stays the
     /// same when the cluster [grows](crate::Consensus::grow).
     pub partitions: u32,
-    /// Voters a partition; fewer when there are fewer nodes.
+    /// Voters per partition; fewer when there are fewer nodes.
     pub replicas: usize,
-    /// How often a leader tells its followers that it is there.
+    /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// A leader is given up after the end of this range, and elections then start at a random moment within it.
+    /// A silent leader counts as lost after the end of this range, and elections then start after a random delay within
+    /// it.
     pub election_timeout: Range<Duration>,
     /// How much applied log is kept.
     pub log_retention: LogRetention,
-    /// How much is kept at most for who wants it, see [`Consensus::want_log`](crate::Consensus::want_log).
+    /// The most log that is retained on request; see [`Consensus::want_log`](crate::Consensus::want_log).
     pub wanted_log: LogRetention,
     /// How often the state machine is made durable and the log before it purged.
     pub checkpoint_interval: Duration,
@@ -65,12 +66,13 @@ pub struct Config {
     pub cache_bytes: u64,
     /// Commands being proposed through this node at once, in bytes. More must wait.
     pub proposal_bytes: usize,
-    /// Snapshots that this node sends at once; each may take some 8 MiB of memory, more while a body of more than 1 MiB is under way.
+    /// Snapshots that this node sends at once; each may take some 8 MiB of memory, more while a body of more than 1 MiB
+    /// is under way.
     pub snapshots_at_once: usize,
-    /// Bytes of snapshots that this node sends in a second, all of them together.
+    /// The rate limit, in bytes per second, that all snapshots sent by this node share.
     pub snapshot_bytes_per_second: u64,
-    /// Whether the preferred leader of a group takes the lead back when it is healthy again, and a leader gives its leads
-    /// away while its disk is slow.
+    /// Whether leadership returns to a group's preferred leader when it is healthy again, and moves away from a node
+    /// whose disk is slow.
     pub balance: bool,
 }
 
@@ -105,13 +107,13 @@ impl Config {
         }
     }
 
-    /// How often every node tells every other one that its process lives.
+    /// The interval between the pulses that each node sends to each peer.
     pub(crate) fn pulse_interval(&self) -> Duration {
         self.heartbeat * 2
     }
 
-    /// How long a leader waits for the answer to a heartbeat. Each proves its lease and answers reads, so it must bear a slow
-    /// network and busy nodes; the engine wants it to be below the election timeout.
+    /// How long a leader waits for the reply to a heartbeat. Replies renew its lease and confirm reads, so this must
+    /// tolerate a slow network and busy nodes. The engine requires it to be below the election timeout.
     pub(crate) fn heartbeat_timeout(&self) -> Duration {
         self.election_timeout.start * 6 / 7
     }
@@ -122,17 +124,17 @@ impl Config {
     }
 }
 
-/// Why a peer cannot be called at all (not: does not answer).
+/// Why a peer cannot be called at all, as opposed to not responding.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot reach node {node}: {reason}")]
 pub struct ConnectError {
-    /// Which peer.
+    /// The peer's id.
     pub node: NodeId,
-    /// In words.
+    /// The cause, as text.
     pub reason: String,
 }
 
-/// How to reach a peer. Called again after every loss of a connection, so renewed certificates are taken up.
+/// How to reach a peer. Called again after every loss of a connection, so renewed certificates take effect.
 pub trait Connector: Send + Sync + 'static {
     /// A channel that connects when it is first used. Build it on [`endpoint`], which has the settings that
     /// consensus relies on to notice a lost peer quickly.
@@ -161,9 +163,9 @@ pub(crate) fn transfer_time(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64 * 1000 / MIN_BYTES_PER_SECOND)
 }
 
-/// A peer that does not accept a connection in this time is taken as lost for now.
+/// A peer that does not accept a connection in this time counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
-/// Pings on a connection, and how long their answer may take: a silently lost peer is noticed in the sum of both.
+/// The interval and the timeout of pings on a connection. A silently lost peer is detected within their sum.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// HTTP/2 flow control: large enough that one append of a large body does not wait for window updates.
@@ -184,7 +186,7 @@ pub fn endpoint(endpoint: Endpoint) -> Endpoint {
 }
 
 /// Adds the settings that the server of the peer service needs: keepalive and large windows. The listener must set
-/// TCP_NODELAY on what it accepts.
+/// TCP_NODELAY on accepted sockets.
 pub fn server(server: Server) -> Server {
     server
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))

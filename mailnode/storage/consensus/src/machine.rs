@@ -1,4 +1,4 @@
-//! What consensus replicates, seen from its side: commands are bytes, and so are their answers.
+//! The interface to the replicated state machine. Commands and their responses are opaque bytes.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ pub type NodeId = u64;
 pub struct Committed {
     /// Raft log index.
     pub index: u64,
-    /// The format level that stood when it was appended: the same on all replicas, whenever they apply it.
+    /// The format level in force when it was appended: the same on all replicas, whenever they apply it.
     pub level: u32,
     /// The command, as proposed.
     pub command: Bytes,
@@ -30,21 +30,21 @@ pub struct Committed {
 #[derive(Debug, thiserror::Error)]
 #[error("state machine of group {group}: {reason}")]
 pub struct MachineError {
-    /// Of which group.
+    /// The number of the group.
     pub group: u32,
-    /// In words.
+    /// The cause, as text.
     pub reason: String,
 }
 
 /// The state machine of all groups of a node. All calls may block on disk and are made off the async threads.
 pub trait StateMachine: Send + Sync + 'static {
-    /// What was given as `position` with the last batch applied to (or snapshot installed into) the group and is
-    /// still there after a restart; none for an empty group. After a crash it may lie before batches applied since
-    /// the last checkpoint: they are applied again from the log.
+    /// The `position` of the last batch or snapshot of the group that has survived a restart; `None` for an empty
+    /// group. After a crash it may precede batches that were applied since the last checkpoint; those are applied again
+    /// from the log.
     fn position(&self, group: GroupId) -> Result<Option<Vec<u8>>, MachineError>;
 
-    /// Applies commands in order, together with `position`, atomically for readers; answers one reply a command.
-    /// A batch may be empty (only the position moves).
+    /// Applies commands in order, together with `position`, atomically for readers; returns one reply per command. A
+    /// batch may be empty (only the position moves).
     fn apply(
         &self,
         group: GroupId,
@@ -68,16 +68,16 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Starts to replace the group's state by a snapshot; nothing changes until [`SnapshotWriter::finish`].
     fn install(&self, group: GroupId) -> Result<Box<dyn SnapshotWriter>, MachineError>;
 
-    /// Deletes the group's state, durably; there may be none. Called before an empty replica is made, and after one was
-    /// removed.
+    /// Deletes the group's state, durably; there may be none. Called before an empty replica is created, and after one
+    /// was removed.
     fn remove(&self, group: GroupId) -> Result<(), MachineError>;
 
-    /// Notes that from now on this node may hold what is of a format level, so that a program that does not know it refuses to
-    /// start on this disk. Durable on return; called before anything of the level is written.
+    /// Records that this node may hold data of a format level from now on, so that a program without support for it
+    /// refuses to start on this disk. Durable on return; called before any data of the level is written.
     fn reach_level(&self, level: u32) -> Result<(), MachineError>;
 
-    /// The body that the command at a log index brought, for another replica that has lost it to its disk; none when this
-    /// one has none of that name. Nobody is asked for it: two that have both lost it would ask each other for ever.
+    /// The body of the command at a log index, for another replica whose copy is corrupt; `None` if this one has no
+    /// such body. It must not ask other replicas: two that have both lost the body would ask each other forever.
     fn body(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, MachineError>;
 
     /// Makes everything applied so far durable, so that the log before it is no longer needed for recovery.
@@ -86,15 +86,15 @@ pub trait StateMachine: Send + Sync + 'static {
 
 /// A snapshot being read.
 pub trait SnapshotReader: Send {
-    /// What was given as `position` when the state was applied.
+    /// The `position` that was stored with this state.
     fn position(&self) -> &[u8];
-    /// The next chunk; none at the end.
+    /// The next chunk; `None` at the end.
     fn next_chunk(&mut self) -> Result<Option<Bytes>, MachineError>;
 }
 
 /// A snapshot being installed. Dropped before `finish`, it leaves the state as it was.
 pub trait SnapshotWriter: Send {
-    /// Takes the next chunk, as the reader gave it.
+    /// Writes the next chunk, exactly as the reader returned it.
     fn write(&mut self, chunk: Bytes) -> Result<(), MachineError>;
     /// Replaces the group's state, durably, together with `position`.
     fn finish(self: Box<Self>, position: &[u8]) -> Result<(), MachineError>;

@@ -187,7 +187,7 @@ impl Counters {
         self.snapshot_bytes_sent.fetch_add(bytes, Relaxed);
     }
 
-    /// So many bytes more, or less, are held for snapshots being sent.
+    /// Adjusts the bytes held in memory for outgoing snapshots.
     pub(crate) fn snapshot_in_flight(&self, change: i64) {
         self.snapshot_in_flight.fetch_add(change, Relaxed);
     }
@@ -268,7 +268,7 @@ impl Counters {
     }
 }
 
-/// Counts since the start of the process, and what is true now.
+/// Counters since the start of the process, and current gauges.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics {
     /// Commands proposed through this node and acknowledged.
@@ -299,9 +299,9 @@ pub struct Metrics {
     pub apply_seconds_sum: f64,
     /// Times this node became the leader of a group.
     pub leads_won: u64,
-    /// Times it ceased to be.
+    /// Times this node lost leadership of a group.
     pub leads_lost: u64,
-    /// Planned transfers of a lead started here.
+    /// Planned leadership transfers started here.
     pub transfers: u64,
     /// Append requests sent, heartbeats included.
     pub append_frames_sent: u64,
@@ -315,7 +315,7 @@ pub struct Metrics {
     pub peer_failures: u64,
     /// Snapshots sent in full.
     pub snapshots_sent: u64,
-    /// Times that a snapshot went on after its connection had broken.
+    /// Times that a snapshot resumed after its connection had broken.
     pub snapshots_resumed: u64,
     /// Snapshots installed here.
     pub snapshots_installed: u64,
@@ -325,7 +325,7 @@ pub struct Metrics {
     pub snapshot_in_flight_bytes: u64,
     /// Times that a snapshot was not sent because the replica here could not be read in full.
     pub snapshots_unreadable: u64,
-    /// Replicas here of which that is true now.
+    /// Replicas on this node that are currently unreadable.
     pub unreadable_replicas: u64,
     /// Checkpoints of the state machine.
     pub checkpoints: u64,
@@ -335,22 +335,22 @@ pub struct Metrics {
     pub processes_lost: u64,
     /// Log entries read back from the journal because they had left the cache.
     pub log_disk_reads: u64,
-    /// Bytes of commands sent to followers and not yet answered; 32 MiB a follower at most.
+    /// Bytes of commands sent to followers and not yet answered; 32 MiB per follower at most.
     pub append_in_flight_bytes: u64,
     /// Bytes of commands being proposed now.
     pub pending_proposal_bytes: u64,
-    /// Whether this node gives its leads away because its disk is slow.
+    /// Whether this node gives up leadership because its disk is slow.
     pub disk_is_slow: bool,
-    /// Median time of a sync of the journal lately; zero when nothing is known.
+    /// Median time of the journal's recent syncs; zero if unknown.
     pub disk_sync_seconds: f64,
     /// The groups held here.
     pub groups: BTreeMap<GroupId, GroupMetrics>,
 }
 
-/// What is true of a group now, as this node knows it.
+/// The current state of a group, as this node knows it.
 #[derive(Debug, Clone, Default)]
 pub struct GroupMetrics {
-    /// Who leads.
+    /// The leader, if one is known.
     pub leader: Option<NodeId>,
     /// Raft term.
     pub term: u64,
@@ -360,8 +360,8 @@ pub struct GroupMetrics {
     pub applied_index: u64,
     /// Entries by which the slowest other replica is behind; only known to the leader.
     pub follower_lag: Option<u64>,
-    /// Whether it has nothing to do and is silent.
+    /// Whether it is idle and sends no heartbeats.
     pub quiet: bool,
-    /// Whether the replica here may vote: it has not lost what it helped to commit, or has got it back.
+    /// Whether the replica here may vote: it has all the entries that it helped to commit.
     pub may_vote: bool,
 }

@@ -188,7 +188,7 @@ impl Core {
         figure.is_some_and(|disk| disk.slow)
     }
 
-    /// Lets the replica ask for votes, unless the node is about to go.
+    /// Lets the replica ask for votes, unless the node is leaving.
     pub(crate) fn let_elect(&self, group: &Group) {
         group.raft.runtime_config().elect(true);
         // Checked afterwards: a concurrent hand-over disables elections either here or after this point.

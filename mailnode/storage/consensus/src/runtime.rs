@@ -1,8 +1,8 @@
-//! What consensus runs on: tokio, with a source of random numbers that can be told, and blocking work that stays in
-//! order where there is only one thread.
+//! The runtime of consensus: tokio, with a seedable source of random numbers, and blocking work that stays in order on
+//! a single thread.
 //!
-//! In production random numbers come from the operating system's, and blocking work goes to tokio's blocking threads.
-//! The simulation runs on one thread, with a seed: there the same code makes the same history twice.
+//! In production, random numbers come from the operating system, and blocking work runs on tokio's blocking threads.
+//! The simulation runs on one thread with a seed, so that the same code produces the same history every time.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -17,7 +17,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 
 thread_local! {
-    /// State of the told source of random numbers; none: they come from the operating system's.
+    /// The state of the seeded generator; `None` uses the operating system's randomness.
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
@@ -27,7 +27,8 @@ pub fn seed_random_numbers(seed: u64) {
     SEED.set(Some(seed));
 }
 
-/// Another number for every caller; Weyl's sequence with the golden ratio, which a generator that it is given to mixes.
+/// A different number forevery call. With a seed it is a Weyl sequence with the golden ratio, which the receiving
+/// generator mixes.
 pub(crate) fn random_number() -> u64 {
     match SEED.get() {
         None => rand::random(),
@@ -38,8 +39,8 @@ pub(crate) fn random_number() -> u64 {
     }
 }
 
-/// Runs blocking work without holding up this thread's other tasks. On a runtime of one thread it is done at once and
-/// in place: there the order of everything must not depend on another thread.
+/// Runs blocking work without blocking this thread's other tasks. On a single-threaded runtime it runs inline, so that
+/// the order of events does not depend on another thread.
 ///
 /// # Errors
 /// When the work panicked or the runtime is being shut down.
@@ -54,10 +55,10 @@ where
     }
 }
 
-/// Lets work that is short as a rule run where it is called, which saves waking a blocking thread and being woken by it.
+/// Runs work that is usually short on the calling thread, which saves two thread wake-ups.
 ///
-/// At most half of the runtime's threads run such work at a time, and none where there is one thread: should all of it
-/// wait for the disk at once, heartbeats, pulses and clients are still served.
+/// At most half of the runtime's threads run such work at a time, and none if there is only one. So heartbeats, pulses
+/// and clients are still served if all of it blocks on the disk.
 pub(crate) struct ShortWork(Semaphore);
 
 impl ShortWork {
@@ -66,10 +67,10 @@ impl ShortWork {
         ShortWork(Semaphore::new(Handle::current().metrics().num_workers() / 2))
     }
 
-    /// Runs `work` here when there is room and it `is_short`, else as [`offload`] does.
+    /// Runs `work` inline if it `is_short` and a permit is free, and otherwise as [`offload`] does.
     ///
     /// # Errors
-    /// In words, when it panicked or the runtime is being shut down.
+    /// When it panicked or the runtime is being shut down.
     pub(crate) async fn run<T, F>(&self, is_short: bool, work: F) -> Result<T, String>
     where
         F: FnOnce() -> T + Send + 'static,
@@ -84,7 +85,7 @@ impl ShortWork {
 
 type Seeded = DeterministicRng<TokioRuntime>;
 
-/// The engine's runtime: tokio in all but the random numbers.
+/// The engine's runtime: tokio, except for the random numbers.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 

@@ -10,9 +10,9 @@ use crate::cluster::layout::GrowthMark;
 /// What a log entry carries besides memberships.
 #[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Command {
-    /// A command as proposed. Its content is none of our business, so only its size is ever shown.
+    /// A command as proposed. Its content is opaque, so only its size is ever printed.
     Normal(Bytes),
-    /// The mark that from here on the group is at a format level.
+    /// Raises the group to a format level from this entry on.
     Level(u32),
     /// A step in adding partitions; only in the directory's log.
     Growth(GrowthMark),
@@ -39,7 +39,7 @@ impl fmt::Display for Command {
 }
 
 openraft::declare_raft_types!(
-    /// One leader a term, nodes known by number only (addresses come from the configuration), answers as bytes.
+    /// One leader per term; nodes are only ids (addresses come from the configuration); responses are bytes.
     pub(crate) TypeConfig:
         D = Command,
         R = Bytes,
@@ -64,7 +64,6 @@ pub(crate) type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 pub(crate) type RpcError = openraft::errors::RPCError<TypeConfig>;
 pub(crate) type Unreachable = openraft::errors::Unreachable<TypeConfig>;
 
-/// Log id from its parts.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new_term_index(term, index)
 }

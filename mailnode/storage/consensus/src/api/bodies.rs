@@ -20,11 +20,11 @@ impl Consensus {
         others
     }
 
-    /// The body that the command at a log index brought, from another node's replica; none when that one has none of that
-    /// name. What comes is what stood on that node's disk under a checksum; the caller knows how long it must be.
+    /// Fetches the body of the command at a log index from another node's replica; `None` if that replica has no such
+    /// body. The bytes have passed that node's checksum; the caller knows the expected length.
     ///
     /// # Errors
-    /// In words, when the node does not answer in time, holds no replica, or cannot read it either.
+    /// When the node does not respond in time, holds no replica, or cannot read the body either.
     pub fn fetch_body(
         &self,
         from: NodeId,

@@ -8,51 +8,51 @@ use crate::api::node::Consensus;
 use crate::machine::GroupId;
 use crate::types::{Command, Payload};
 
-/// Entries that are read at once, at most.
+/// The most entries in one read.
 const READ_ENTRIES: u64 = 4096;
 
-/// A stretch of a group's log, in order and without a gap.
+/// A contiguous range of a group's log, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedLog {
-    /// Log indexes that it covers; empty when nothing more is committed and applied here. Entries of the engine's own in it
-    /// carry no command.
+    /// The log indexes that it covers; empty if nothing more is committed and applied here. The range includes the
+    /// engine's own entries, which carry no command.
     pub covers: Range<u64>,
     /// Log index and command, as proposed.
     pub commands: Vec<(u64, Bytes)>,
 }
 
-/// Why a stretch of log cannot be read.
+/// Why a range of the log cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommittedError {
     /// There is no replica here.
     #[error("this node holds no replica of group {0}")]
     NotHeld(u32),
-    /// It has been purged: only a new backup closes the gap.
+    /// The entry has been purged: only a new backup closes the gap.
     #[error("entry {asked} was requested, but the log of group {group} starts at {begins} on this node")]
     Purged {
-        /// Which group.
+        /// The number of the group.
         group: u32,
-        /// What was asked for.
+        /// The requested log index.
         asked: u64,
-        /// The first entry that is there.
+        /// The first log index that is still available.
         begins: u64,
     },
-    /// The disk.
+    /// Reading the journal failed.
     #[error("the log of group {group} cannot be read: {reason}")]
     Unreadable {
-        /// Which group.
+        /// The number of the group.
         group: u32,
-        /// In words.
+        /// The cause, as text.
         reason: String,
     },
 }
 
 impl Consensus {
-    /// The log of a group from an entry on, as far as it is committed and applied here: at least one entry when there is
-    /// one, at most about `max_bytes` of commands.
+    /// The log of a group from an entry on, as far as it is committed and applied here: at least one entry when there
+    /// is one, at most about `max_bytes` of commands.
     ///
     /// # Errors
-    /// When it is not here any more, or cannot be read.
+    /// When the entries have been purged or cannot be read.
     pub async fn committed(
         &self,
         group: GroupId,
@@ -78,9 +78,9 @@ impl Consensus {
         Ok(CommittedLog { covers: from..next, commands: entries.into_iter().filter_map(command).collect() })
     }
 
-    /// Keeps the log of a group from this entry on, beyond the usual retention but within
-    /// [`Config::wanted_log`](crate::Config::wanted_log); with none, as usual. Forgotten at a restart, and not heeded while
-    /// the disk is too full for commands.
+    /// Retains the log of a group from this entry on, beyond the usual retention but within
+    /// [`Config::wanted_log`](crate::Config::wanted_log). `None` restores the usual retention. The request does not
+    /// survive a restart, and is ignored while the disk is too full for commands.
     pub fn want_log(&self, group: GroupId, from: Option<u64>) {
         self.0.checkpointer.wanted.set(group, from);
     }

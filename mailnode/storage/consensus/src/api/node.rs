@@ -52,10 +52,10 @@ pub struct Consensus(pub(crate) Opaque<Arc<Components>>);
 impl Consensus {
     /// Starts all groups that this node holds, on the runtime of the caller, which must have several threads.
     ///
-    /// The peer service ([`Consensus::peer_service`]) must be served soon after, or nothing is ever elected.
+    /// The peer service ([`Consensus::peer_service`]) must be served soon after, or no leader is ever elected.
     ///
     /// # Errors
-    /// When a group's log and state machine do not fit together.
+    /// When a group's log and state machine are inconsistent.
     pub fn start(
         config: Config,
         journal: Journal,
@@ -83,7 +83,8 @@ impl Consensus {
         })
     }
 
-    /// The service that other nodes call, for port 9444, with the message limits set. Refuses calls that are for another node.
+    /// The service that other nodes call, for port 9444, with the message limits set. Refuses calls that are for
+    /// another node.
     pub fn peer_service(
         &self,
     ) -> InterceptedService<PeerServer<PeerService>, impl Interceptor + Clone + use<>> {
@@ -99,11 +100,11 @@ impl Consensus {
         tokio::spawn(service::serve_stream(Arc::clone(&self.0), connection));
     }
 
-    /// Proposes a command to a group, wherever its leader is, and returns the state machine's answer once a majority
-    /// has the command on disk and the leader has applied it. Repeats the same bytes until `within` has passed.
+    /// Proposes a command to a group, wherever its leader is, and returns the state machine's response once a majority
+    /// has the command on disk and the leader has applied it. Retries with the same bytes until `within` has passed.
     ///
     /// # Errors
-    /// With [`ProposeError::TimedOut`] the outcome is unknown; with the others see there.
+    /// With [`ProposeError::TimedOut`] the outcome is unknown. See [`ProposeError`] for the other cases.
     pub fn propose(
         &self,
         group: GroupId,
@@ -126,8 +127,8 @@ impl Consensus {
         Box::pin(self.0.proposer.query(group, query, within))
     }
 
-    /// Like [`Consensus::query`], but without a quorum round if the replica of `known` answers. The answer then contains
-    /// everything acknowledged before the call that returned `known`. Needs format level 3.
+    /// Like [`Consensus::query`], but without a quorum round if the replica of `known` answers. The answer then
+    /// contains everything acknowledged before the call that returned `known`. Needs format level 3.
     ///
     /// # Errors
     /// When it could not be answered within the time given.
@@ -170,8 +171,8 @@ impl Consensus {
         self.0.proposer.catch_up(group, within).await
     }
 
-    /// Whether this node leads the group and has heard from a majority within the lease. Not a licence to read: use
-    /// [`Consensus::query`] for that.
+    /// Whether this node leads the group and has heard from a majority within the lease. That does not make a local
+    /// read linearizable; use [`Consensus::query`].
     pub fn leads(&self, group: GroupId) -> bool {
         self.0.core.group(group).is_some_and(|group| group.leads(self.0.core.config.lease()))
     }
@@ -183,7 +184,7 @@ impl Consensus {
         groups.into_iter().filter(|group| group.leads(lease)).map(|group| group.id).collect()
     }
 
-    /// Who leads the group, as far as this node knows.
+    /// The group's leader, as far as this node knows.
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.0.proposer.leader_of(group)
     }
@@ -193,22 +194,21 @@ impl Consensus {
         self.0.core.leads.subscribe()
     }
 
-    /// Where every group is to be, by the last plan that this node has made; that of the founding before it made one.
+    /// The placement of every group in this node's latest plan, or the founding placement if it has no plan.
     pub fn placements(&self) -> BTreeMap<GroupId, Placement> {
         self.0.coordinator.placements()
     }
 
-    /// Takes up another topology, if it is newer than the one in use; answers whether it is. It is told to all nodes, and
-    /// the memberships of the groups are changed to it, step by step, while all goes on.
+    /// Adopts a topology if it is newer than the current one, and returns whether it was. The topology spreads to all
+    /// nodes, and the groups change their memberships step by step while they keep serving.
     ///
     /// # Errors
-    /// A topology that cannot be, or another one of the same generation.
+    /// When the topology is invalid, or differs from the current one of the same generation.
     pub fn reconfigure(&self, topology: Topology) -> Result<bool, TopologyError> {
         self.0.core.adopt(topology)
     }
 
-    /// The format level of the cluster, as far as this node knows: what it proposes may be of this level, and of no higher
-    /// one.
+    /// The format level of the cluster, as far as this node knows. It must not propose commands of a higher level.
     pub fn level(&self) -> u32 {
         self.0.levels.level()
     }
@@ -218,12 +218,12 @@ impl Consensus {
         self.0.core.config.levels
     }
 
-    /// The topology in use, and every later one. Whoever starts the node should keep it and give it to the next start.
+    /// The current topology and every later one. The caller should persist it and pass it to the next start.
     pub fn watch_topology(&self) -> watch::Receiver<Arc<Topology>> {
         self.0.core.topology.subscribe()
     }
 
-    /// How far the cluster is on its way to the topology. Only known to the node that plans it, which leads the directory.
+    /// The cluster's progress towards the topology. Only the coordinator, which leads the directory, knows it.
     pub fn progress(&self) -> Option<Progress> {
         self.0.coordinator.progress()
     }
@@ -233,25 +233,26 @@ impl Consensus {
         self.0.core.active_groups().iter().map(|group| status::status_of(&self.0.core, group)).collect()
     }
 
-    /// Whether this node holds the directory, and every group held here has a leader, may vote and is applied up to what is
-    /// committed; else why not. Replicas that are being made while the node runs do not count yet.
+    /// Checks that this node holds the directory, and that every replica here has a leader, may vote and has applied
+    /// the committed log. Replicas that were created at run time and are still catching up do not count.
     ///
     /// # Errors
-    /// The first group that is not ready, in words.
+    /// A description of the first group that is not ready.
     pub fn ready(&self) -> Result<(), String> {
         status::ready_with(&self.0.core, |silent, _| silent == 0)
     }
 
-    /// The same for a node that was ready before: it goes on serving the other groups when one has no leader, as no node can serve that one.
+    /// The readiness check for a node that has been ready before. It keeps serving the other groups when one has no
+    /// leader, because no node can serve that one.
     ///
     /// # Errors
-    /// As [`Consensus::ready`]; of leaders, only when none is heard here.
+    /// As [`Consensus::ready`], but missing leaders are an error only if no group here has one.
     pub fn still_ready(&self) -> Result<(), String> {
         status::ready_with(&self.0.core, |silent, all| silent < all)
     }
 
-    /// Hands all leads over to other replicas and takes none until the node is restarted. Returns how many are left
-    /// when `within` has passed (those of groups with no other replica that could lead).
+    /// Transfers leadership of all groups to other replicas, and declines it until the node is restarted. Returns how
+    /// many groups it still leads after `within` (those with no other replica that could lead).
     pub fn hand_over(&self, within: Duration) -> BoxFuture<'_, usize> {
         Box::pin(async move {
             self.0.core.availability.leave();
@@ -271,13 +272,13 @@ impl Consensus {
         })
     }
 
-    /// As [`Consensus::hand_over`], but leads are taken again when `within` and `aside` have passed and the node is still
-    /// there: whoever asked may have changed their mind, or be gone. Asked again meanwhile, the time begins anew.
+    /// As [`Consensus::hand_over`], but the node accepts leadership again if it still runs after `within` plus `aside`:
+    /// the requester may have cancelled its plan or failed. Another call restarts the timer.
     pub fn step_aside(&self, within: Duration, aside: Duration) -> BoxFuture<'_, usize> {
         Box::pin(async move {
             if let Some(turn) = self.0.core.availability.begin_aside() {
                 let node = Arc::clone(&self.0);
-                // Not left to the caller, who may go away before the time is over.
+                // A separate task, because the caller may be cancelled before the time is up.
                 self.0.core.run(async move {
                     tokio::time::sleep(within + aside).await;
                     end_aside(&node.core, turn);
@@ -287,9 +288,10 @@ impl Consensus {
         })
     }
 
-    /// What this node's log may still grow by. While it takes no commands it hands its leads over to nodes with room; it
-    /// may still be elected, because reads need a leader and go on when no node has room. While it takes nothing it
-    /// follows no leader's commands and takes no snapshots. Given back, it catches up by itself.
+    /// Restricts what this node appends to its log. While it accepts no commands, it transfers leadership to nodes with
+    /// free space. It can still be elected, because reads need a leader and must continue when no node has space. With
+    /// [`Writes::Nothing`] it also rejects replicated commands and snapshots. Once the restriction is lifted, it
+    /// catches up by itself.
     pub fn set_writes(&self, writes: Writes) {
         let before = self.0.core.availability.set_writes(writes);
         if before == Writes::All && writes != Writes::All {
@@ -328,7 +330,7 @@ impl Consensus {
             futures::future::join_all(groups.iter().map(stop)).await;
             let (written, on_disk) = tokio::sync::oneshot::channel();
             self.0.core.journal.append(Vec::new(), move || {
-                // The receiver waits below, unless the caller has given up waiting for us.
+                // The receiver waits below, unless the caller was cancelled.
                 let _ = written.send(());
             });
             // The journal calls back or ends the process.
@@ -342,8 +344,8 @@ impl Consensus {
         })
     }
 
-    /// Ends all groups without any goodbye, for a simulated crash: the caller has cut the node off from its disk and
-    /// from the network, so nothing that still happens in here can be seen.
+    /// Stops all groups without an orderly shutdown, for a simulated crash. The caller has cut the node off from its
+    /// disk and the network, so its remaining activity has no effect.
     #[cfg(feature = "simulation")]
     pub fn abandon(&self) {
         self.0.core.stop.cancel();
@@ -353,13 +355,13 @@ impl Consensus {
         }
     }
 
-    /// Whether every replica held here knows all that it had helped to commit.
+    /// Whether every replica here has all the entries that it helped to commit.
     #[cfg(feature = "simulation")]
     pub fn may_vote_everywhere(&self) -> bool {
         self.unproven().is_empty()
     }
 
-    /// The groups whose replica here does not yet know all that it had helped to commit.
+    /// The groups whose replica here may still lack entries that it helped to commit.
     #[cfg(feature = "simulation")]
     pub fn unproven(&self) -> Vec<GroupId> {
         self.0.core.groups().iter().filter(|group| !group.log.is_proven()).map(|group| group.id).collect()
@@ -401,21 +403,21 @@ fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let engine = openraft::Config {
         cluster_name: config.cluster.clone(),
-        // To the engine this is also how long an answer may take. So it gets that, and `replica_tasks` keeps the
-        // interval.
+        // The engine also uses this as the heartbeat timeout. So it gets the timeout, and `replica_tasks` sends the
+        // heartbeats at the real interval.
         heartbeat_interval: milliseconds(config.heartbeat_timeout()),
         enable_heartbeat: false,
         election_timeout_min: milliseconds(config.election_timeout.start),
         election_timeout_max: milliseconds(config.election_timeout.end),
         enable_pre_vote: Some(true),
-        // A leader sends entries before its own disk has them, and keeps no word of what was committed last. Back after
-        // a crash in its old term it would give the log indices of lost entries to others, which followers cannot tell
-        // from the first ones, and would answer reads from a state that lies behind. It must be elected anew.
+        // A leader sends entries before its own disk has them, and does not durably record the latest commit index. If
+        // it resumed its old term after a crash, it would reuse the indexes of lost entries, which followers cannot
+        // detect, and would serve reads from a stale state. It must be elected again.
         enable_leader_restore: Some(mutation::is(Mutation::LeadAgainAfterCrash)),
-        // A replica whose disk was lost comes back empty under its old number: its log goes back.
+        // A replica that lost its disk returns empty under its old id, so its log reverts.
         allow_log_reversion: Some(true),
         max_payload_entries: MAX_APPEND_ENTRIES,
-        // Checkpoints and retention are ours; the engine neither builds snapshots nor purges by itself.
+        // This crate handles checkpoints and retention; the engine neither builds snapshots nor purges by itself.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..openraft::Config::default()

@@ -18,18 +18,18 @@ use crate::replica::group::Group;
 use crate::runtime::offload;
 use crate::storage::checkpoint;
 
-/// How long the engines may take to purge what is no longer needed.
+/// How long the engines may take to purge their logs past the segment.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two looks whether they have.
+/// The interval between checks whether they have.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Consensus {
-    /// Sees to it that no log needs a record in this segment of the journal or one before it; the newest is ended for it.
-    /// Durable on return.
+    /// Ensures that no log needs a record in this segment of the journal or an earlier one. If it is the newest
+    /// segment, it is sealed first. Durable on return.
     ///
     /// # Errors
-    /// In words, who still needs it: entries that are not applied yet are needed. All is as well as before then; try again
-    /// later.
+    /// When a group still needs the segment, for example for entries that are not applied yet. Nothing is lost then;
+    /// try again later.
     pub fn retire_log(&self, segment: u64) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let core = &self.0.core;
@@ -41,7 +41,7 @@ impl Consensus {
             if core.journal.last_of_log(0) <= segment {
                 self.leave_newest(&groups, segment).await?;
             }
-            // What was applied before the checkpoint began is what it covers for certain.
+            // The checkpoint is certain to cover only the entries that were applied before it began.
             let covered: Vec<Option<u64>> =
                 groups.iter().map(|group| group.applied.borrow().last.map(|id| id.index)).collect();
             let machine = core.machine.clone();

@@ -38,16 +38,16 @@ use crate::transport::wire::{self, FORMAT, SnapshotHead};
 use crate::types::{AppendRequest, AppendResult, TypeConfig, VoteRequest, VoteResponse};
 use crate::{cluster::membership, health::liveness, replica::quiescence};
 
-/// Answers waiting to be taken by one peer's stream.
+/// Replies that may wait for one peer's stream.
 const QUEUED_REPLIES: usize = 256;
-/// Heartbeats of one peer being answered at once.
+/// The most concurrent heartbeats of one peer.
 const HEARTBEATS_AT_ONCE: usize = 256;
-/// Commands and queries of one peer being worked on at once. Those beyond it are refused, not held up: one group that
-/// cannot go on must not stop the others.
+/// The most concurrent commands and queries of one peer. Further ones are rejected rather than queued, so that one
+/// stalled group cannot block the others.
 const FORWARDED_AT_ONCE: usize = 4096;
-/// Sessions of one stream: one a group and a few that are about to end.
+/// The most sessions on one stream: one per group, and a few that are about to end.
 const MAX_SESSIONS: usize = 4096;
-/// Longest time another node may have us work on a forwarded command.
+/// The longest timeout that a peer may set on a forwarded request.
 const MAX_FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The peer service of a node.
@@ -269,8 +269,9 @@ const REJOINING: &str = "this replica is rejoining and cannot confirm that this 
 
 impl PeerService {
     fn check_vote(&self, group: &Group, vote: &VoteRequest) -> Result<(), Status> {
-        // Every founded voter of an added partition may campaign, so an empty replica must not vote even for a candidate
-        // with only the first entry. Nor may anybody before the directory has started the group (see `layout`).
+        // Every founded voter of an added partition may campaign, so an empty replica must not vote even for a
+        // candidate with only the first entry. Nor may any replica vote before the directory has started the group (see
+        // `layout`).
         let is_added = group.id.0 > self.0.core.config.partitions;
         let is_first_election = vote.last_log_id.is_none_or(|last| last.index == 0);
         if is_added
@@ -304,7 +305,7 @@ impl PeerService {
 /// Executes a command or query that a peer has forwarded.
 async fn serve(node: &Components, request: ForwardRequest) -> forward_reply::Outcome {
     let Some(group) = node.core.group(GroupId(request.group)) else {
-        // The group has gone elsewhere, or was never here: the caller asks another node.
+        // The group has moved away, or was never here: the caller tries another node.
         return forward_reply::Outcome::NotLeader(NotLeader { leader: None });
     };
     let within = Duration::from_millis(request.timeout_ms.into()).min(MAX_FORWARD_TIMEOUT);
@@ -410,7 +411,7 @@ impl Receiver {
                 let replies = self.replies.clone();
                 tokio::spawn(async move {
                     let _turn = turn;
-                    // The sender has gone if this fails, and nobody waits for the answer.
+                    // This fails only if the peer has disconnected, and then it needs no reply.
                     let _ = replies.send(single(&group, session, request).await).await;
                 });
                 Ok(())
@@ -476,7 +477,8 @@ impl Receiver {
             self.sessions.insert(session, requests);
         }
         let requests = &self.sessions[&session];
-        // The sender never has more requests in flight than there is room, unless the session is over already.
+        // The sender never has more requests in flight than the channel holds, so this fails only if the session has
+        // ended.
         requests.try_send(request).map_err(|error| format!("the session rejected the request: {error}"))
     }
 }

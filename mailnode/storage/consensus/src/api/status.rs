@@ -17,26 +17,26 @@ const LEADER_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A group as this node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// Which one.
+    /// The group's id.
     pub group: GroupId,
-    /// Who votes, by the group's own membership; by the founding placement as long as that is not known.
+    /// The voters in the group's membership, or in the founding placement while the membership is unknown.
     pub voters: Vec<NodeId>,
-    /// Who only follows.
+    /// The replicas that do not vote.
     pub learners: Vec<NodeId>,
-    /// Who leads in this term, as far as it is known here: a leader that has heard from a majority, or was heard, in the last
-    /// five seconds.
+    /// The leader of this term, as far as this node knows. In the last five seconds it must have heard from a majority
+    /// (if it is this node) or have been heard here.
     pub leader: Option<NodeId>,
     /// Raft term.
     pub term: u64,
-    /// Index of the last entry in this node's log; none when it is empty.
+    /// Index of the last entry in this node's log; `None` if it is empty.
     pub last_log_index: Option<u64>,
     /// Index of the last entry applied here.
     pub applied_index: Option<u64>,
-    /// The replicas that answer and have (nearly) all of the log. Only known to the leader.
+    /// The replicas that respond and have (nearly) all of the log. Only known to the leader.
     pub in_sync: Option<Vec<NodeId>>,
 }
 
-/// `is_enough` is asked about the number of groups without a leader, and of all.
+/// `is_enough` receives the number of groups without a leader, and the number of all groups.
 pub(crate) fn ready_with(core: &Core, is_enough: impl Fn(usize, usize) -> bool) -> Result<(), String> {
     if core.group(GroupId(0)).is_none() {
         return Err("this node has not joined the cluster yet".into());
@@ -58,7 +58,7 @@ pub(crate) fn ready_with(core: &Core, is_enough: impl Fn(usize, usize) -> bool) 
         if applied + CAUGHT_UP_LAG < committed {
             return Err(format!("group {} has applied {applied} of {committed}", group.id.0));
         }
-        // Who goes on to restart the next node relies on this one's vote.
+        // A rolling restart relies on this node's vote when it stops the next node.
         if !group.log.is_proven() {
             return Err(format!("the replica of group {} may not vote yet", group.id.0));
         }
@@ -66,14 +66,14 @@ pub(crate) fn ready_with(core: &Core, is_enough: impl Fn(usize, usize) -> bool) 
     })
 }
 
-/// The leader of a group, unless it has fallen silent: an engine goes on to name the last one until there is another, and
-/// without a majority there is never one.
+/// The leader of a group, unless it has fallen silent. An engine reports the last leader until there is a new one,
+/// which never happens without a majority.
 fn heard_leader(core: &Core, group: &Group) -> Option<NodeId> {
     let leader = group.leader.borrow().node?;
     let is_there = if leader == core.config.node {
         group.leads(LEADER_SILENCE_TIMEOUT)
     } else {
-        // A quiet group is kept by the pulses of its leader's process.
+        // A quiet group sends no heartbeats; the pulses of its leader's process count instead.
         group.heard_within(LEADER_SILENCE_TIMEOUT)
             || core.links.get(leader).is_some_and(|link| link.pulse.is_fresh(LEADER_SILENCE_TIMEOUT))
     };
@@ -81,8 +81,8 @@ fn heard_leader(core: &Core, group: &Group) -> Option<NodeId> {
 }
 
 pub(crate) fn status_of(core: &Core, group: &Group) -> GroupStatus {
-    // Asked before the engine's metrics are borrowed below: a second borrow while the engine waits to write them
-    // would wait for the engine, and the engine for the first one, for ever.
+    // Computed before the engine's metrics are borrowed below. A second borrow while the engine waits to write them
+    // would deadlock: it waits for the engine, which waits for the first borrow.
     let in_sync = group.leads(core.config.lease()).then(|| core.in_sync(group));
     let heard = heard_leader(core, group);
     let metrics = group.raft.metrics();

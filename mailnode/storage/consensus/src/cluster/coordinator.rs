@@ -27,37 +27,37 @@ use crate::replica::replicas::Replicas;
 const DIRECTORY: GroupId = GroupId(0);
 /// Groups whose membership is changed at a time. Each may send its whole state to a new replica.
 const GROUPS_AT_ONCE: usize = 4;
-/// Between two looks at a cluster that changes, and at one that does not.
+/// The interval between surveys while the cluster changes, and while it does not.
 const BUSY_INTERVAL: Duration = Duration::from_millis(300);
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a node may take to say what it holds.
+/// How long a node may take to report its replicas.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How long a step of a group may take: more than a change of membership may need.
+/// The timeout of one step of a group; longer than that of a membership change.
 const STEP_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How far the cluster is on its way to its topology.
+/// The cluster's progress towards its topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
     /// Generation of the topology.
     pub generation: u64,
     /// Every group.
     pub groups: Vec<GroupProgress>,
-    /// Why nothing more is begun for now, in words.
+    /// Why no further changes are started for now.
     pub paused: Option<String>,
 }
 
-/// How far a group is.
+/// A group's progress towards its planned placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupProgress {
-    /// Which one.
+    /// The group's id.
     pub group: GroupId,
     /// The current voters; empty while the group has no leader.
     pub voters: Vec<NodeId>,
-    /// Who is to vote.
+    /// The planned voters.
     pub target: Vec<NodeId>,
-    /// Whether it is where it should be.
+    /// Whether it has reached its planned placement.
     pub done: bool,
-    /// What was done last or is waited for, in words.
+    /// A description of the last step, or of what the group waits for.
     pub step: String,
 }
 
@@ -75,7 +75,7 @@ fn members_of(led: &Led) -> BTreeSet<NodeId> {
     led.voters.iter().chain(&led.old_voters).chain(&led.learners).copied().collect()
 }
 
-/// Whether the group is as planned, members and all.
+/// Whether the group has exactly the planned voters and learners.
 fn is_done(led: &Led, target: &Placement) -> bool {
     led.old_voters.is_empty()
         && led.voters.iter().copied().collect::<BTreeSet<_>>() == target.voter_set()
@@ -88,7 +88,7 @@ fn covers(plan: &BTreeMap<GroupId, Placement>, layout: &Layout) -> bool {
     plan.len() > layout.active as usize
 }
 
-/// Whether a change has been begun already: something is there that is neither before nor after it.
+/// Whether a change is in progress: the group has a joint membership, or a learner that the plan lacks.
 fn is_begun(led: &Led, target: &Placement) -> bool {
     let planned_learners: BTreeSet<NodeId> = target.learners.iter().copied().collect();
     !led.old_voters.is_empty() || led.learners.iter().any(|node| !planned_learners.contains(node))
@@ -189,7 +189,7 @@ impl Coordinator {
         open.is_empty() && is_raised && layout.active >= layout.target
     }
 
-    /// Takes the next step towards the requested number of partitions. Returns it, or what it waits for; none if the
+    /// Takes the next step towards the requested number of partitions. Returns it, or what it waits for; `None` if the
     /// cluster is not growing.
     async fn grow(
         &self,
@@ -247,7 +247,7 @@ impl Coordinator {
         survey
     }
 
-    /// The plan for this topology; made once, so that groups that are on their way do not change their goal.
+    /// The plan for this topology. It is computed once, so that moving groups keep their targets.
     fn plan(
         &self,
         topology: &Topology,
@@ -261,14 +261,14 @@ impl Coordinator {
         {
             return Some(placements.clone());
         }
-        // Nothing moves before there was a change: who founds what relies on it.
+        // Nothing moves until the topology has changed; bootstrapping relies on that.
         let placements = if topology.is_original() {
             let added = (layout.initial + 1..=layout.active).map(GroupId);
             let voters = |group: GroupId| Some((group, survey.led.get(&group)?.1.voters.clone()));
             extended(&self.core.founding, added.filter_map(voters))
         } else {
-            // A group whose members are not known cannot be planned for; its leader is there in a moment, or mail stands
-            // still anyway.
+            // Planning needs the members of every group. A group without a leader will soon have one, or else its mail
+            // is stalled anyway.
             if !(0..=layout.active).all(|group| survey.led.contains_key(&GroupId(group))) {
                 return None;
             }
@@ -310,7 +310,7 @@ impl Coordinator {
         }
     }
 
-    /// Has a node, perhaps this one, make an empty replica, or remove one.
+    /// Asks a node, possibly this one, to create an empty replica or to remove one.
     async fn ask_replica(
         self: &Arc<Self>,
         node: NodeId,
@@ -336,15 +336,15 @@ impl Coordinator {
         }
     }
 
-    /// Brings a group one step on; says which.
+    /// Takes the next step for a group, and returns a description of it.
     async fn advance(self: Arc<Self>, group: GroupId, target: &Placement, survey: &Survey) -> String {
         let Some((leader, led)) = survey.led.get(&group) else {
             return "the group has no leader".into();
         };
         let members = members_of(led);
         let generation = self.core.topology().generation;
-        // Members have a replica, or have one made when they answer again: a lost one must not hold up the change that
-        // does without it.
+        // Only new members need a replica now. Existing ones get theirs when they respond again: a lost node must not
+        // block the change that removes it.
         for node in target.members().difference(&members).copied() {
             let holds = survey.held.get(&node).is_some_and(|held| held.contains_key(&group));
             if holds {

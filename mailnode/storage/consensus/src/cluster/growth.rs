@@ -1,5 +1,5 @@
-//! Every node's part in adding partitions: it accepts requests, follows the [layout](crate::cluster::layout), and founds its
-//! replicas of new groups. The coordinator decides the steps (`growth_plan`).
+//! Every node's part in adding partitions: it accepts requests, follows the [layout](crate::cluster::layout), and
+//! founds its replicas of new groups. The coordinator decides the steps (`growth_plan`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,7 +85,7 @@ impl Growth {
         Growth { core, proposer, replicas, layouts: watch::Sender::new(layout), count }
     }
 
-    /// Has the directory's leader record a request for this many partitions.
+    /// Asks the directory's leader to record a request for this many partitions.
     pub(crate) async fn request(&self, requested: u32, within: Duration) -> Result<(), GrowError> {
         let deadline = Instant::now() + within;
         let current = self.proposer.catch_up(DIRECTORY, within).await;

@@ -67,7 +67,7 @@ impl Layout {
         group.0 <= if self.started { self.placed() } else { self.active }
     }
 
-    /// The layout after a mark. `before` is none until the first request.
+    /// The layout after a mark. `before` is `None` until the first request.
     pub(crate) fn after(before: Option<&Layout>, mark: GrowthMark) -> Option<Layout> {
         let mut layout = match (before, &mark) {
             (Some(before), _) => before.clone(),

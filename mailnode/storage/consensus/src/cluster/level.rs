@@ -21,44 +21,44 @@ pub const LEVELS: Levels = Levels { min: FIRST_LEVEL, max: FORWARDING_LEVEL };
 /// The levels that a program reads and writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Levels {
-    /// The lowest.
+    /// The lowest supported level.
     pub min: u32,
-    /// The highest.
+    /// The highest supported level.
     pub max: u32,
 }
 
-/// A level that this program does not know.
+/// A level that this program does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LevelError {
-    /// It was raised by a later version.
+    /// A later version has raised the level.
     #[error(
         "the cluster is at format level {level}, and this version of Quorumail knows levels {} to {}: run the version that \
          ran before or a later one; once a level is raised there is no way back", known.min, known.max
     )]
     Newer {
-        /// The one in use.
+        /// The cluster's level.
         level: u32,
-        /// Those of this program.
+        /// The levels of this program.
         known: Levels,
     },
-    /// It was left behind.
+    /// This version has dropped support for the level.
     #[error(
         "the cluster is at format level {level}, and this version of Quorumail knows levels {} to {}: first run a version \
          that knows both on all nodes, until `quorumail status` shows level {}", known.min, known.max, known.min
     )]
     Older {
-        /// The one in use.
+        /// The cluster's level.
         level: u32,
-        /// Those of this program.
+        /// The levels of this program.
         known: Levels,
     },
 }
 
 impl Levels {
-    /// Whether a program that knows these can go on with what is at a level.
+    /// Checks that `level` is within this range.
     ///
     /// # Errors
-    /// Naming both, and what to do.
+    /// When it is not. The message names both, and says what to do.
     pub fn check(self, level: u32) -> Result<(), LevelError> {
         if level > self.max {
             return Err(LevelError::Newer { level, known: self });

@@ -50,7 +50,7 @@ impl LevelUpgrade {
         self.core.group(GroupId(0)).map_or(FIRST_LEVEL, |directory| directory.level())
     }
 
-    /// To be called before anything of the level is written here.
+    /// Must be called before any data of the level is written on this node.
     pub(crate) async fn reach(&self, level: u32) -> Result<(), String> {
         if level <= self.reached() {
             return Ok(());
@@ -63,7 +63,7 @@ impl LevelUpgrade {
         let machine = self.core.machine.clone();
         let noted = offload(move || machine.reach_level(level)).await.map_err(|error| error.to_string())?;
         if let Err(error) = noted {
-            // Tried again with the next request; until then this replica lags behind.
+            // The next request retries; until then this replica lags behind.
             tracing::warn!(level, %error, "failed to record a higher format level");
             return Err(error.to_string());
         }
@@ -75,8 +75,8 @@ impl LevelUpgrade {
         Ok(())
     }
 
-    /// Ends the node when the others are at a level that its program does not know: it must neither store nor skip what
-    /// they say.
+    /// Stops the node if the cluster is at a level that this program does not support: it must neither store nor skip
+    /// that data.
     pub(crate) fn refuse_unknown(&self, level: u32) -> Result<(), String> {
         if level <= self.core.config.levels.max {
             return Ok(());
@@ -86,7 +86,7 @@ impl LevelUpgrade {
         Err(error.to_string())
     }
 
-    /// Warns of a node that cannot follow any more. It ends by itself when it hears of the level.
+    /// Warns about a node that does not support the current level. That node stops by itself when it learns the level.
     pub(crate) fn warn_if_outdated(&self, node: NodeId, max: u32) {
         let level = self.reached();
         if max < level {
@@ -118,8 +118,8 @@ impl LevelUpgrade {
         }
     }
 
-    /// Has the groups raised to a level that all nodes know: the partitions first, and the directory once the mark stands in
-    /// all of them. `levels` are those of the groups that have a leader, with that leader.
+    /// Raises the groups to a level that all nodes support: the partitions first, and the directory once all of them
+    /// have the mark. `levels` lists the groups that have a leader, with that leader and their level.
     pub(crate) async fn raise(&self, target: u32, levels: &[(GroupId, NodeId, u32)], generation: u64) {
         let below = |directory: bool| {
             levels.iter().filter(move |(group, _, level)| (group.0 == 0) == directory && *level < target)

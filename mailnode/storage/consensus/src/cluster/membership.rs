@@ -23,7 +23,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Change = ChangeMembers<NodeId, openraft::EmptyNode>;
 
-/// What this node holds and leads.
+/// The replicas on this node, with details for the groups that it leads.
 pub(crate) fn survey_here(core: &Core) -> SurveyReply {
     let held = |group: &Arc<Group>| Held {
         group: group.id.0,
@@ -57,7 +57,8 @@ fn led(core: &Core, group: &Group) -> Led {
     }
 }
 
-/// Takes the next step of a group that this node leads; says which, or nothing when there is none left.
+/// Takes the next step for a group that this node leads. Returns a description of it, which is empty if no step is
+/// left.
 pub(crate) async fn change_here(core: &Core, request: ReshapeRequest) -> Result<String, String> {
     let known = core.topology().generation;
     if request.generation < known {
@@ -99,7 +100,7 @@ async fn step(
     let configs = membership.get_joint_config();
     let voters = configs.last().cloned().unwrap_or_default();
     if configs.len() > 1 {
-        // A leader before this one was lost in between.
+        // A previous leader failed in the middle of the change.
         change(group, ChangeMembers::ReplaceAllVoters(voters.clone())).await?;
         return Ok(format!("the voters are now {voters:?}"));
     }
@@ -161,7 +162,7 @@ async fn change_voters(
     Ok(format!("transferring leadership to node {to}"))
 }
 
-/// Changes the membership and waits until that is committed. Who is no voter any more stays as a learner.
+/// Changes the membership and waits for the commit. Removed voters stay as learners.
 async fn change(group: &Group, change: Change) -> Result<(), String> {
     match tokio::time::timeout(CHANGE_TIMEOUT, group.raft.change_membership(change, true)).await {
         Ok(Ok(_)) => Ok(()),

@@ -1,7 +1,7 @@
-//! Which nodes are to hold which group: a pure function of the topology and of who holds it now.
+//! The placement of groups on nodes: a pure function of the topology and the current placement.
 //!
-//! Every node gets as many replicas and leads as any other, or one less; the replicas of a group are in different zones
-//! where there are enough; and what holds a group already goes on holding it unless that stands in the way.
+//! The nodes' numbers of replicas differ by at most one, and so do their numbers of led groups. The replicas of a group
+//! are in different zones if there are enough zones. A replica moves only if these rules require it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -13,12 +13,12 @@ use crate::machine::{GroupId, NodeId};
 pub const DIRECTORY_VOTERS: usize = 5;
 const DIRECTORY: GroupId = GroupId(0);
 
-/// Where a group's replicas are to be.
+/// The planned replicas of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
-    /// Who votes. The first one is preferred as leader, and founds the group in a new cluster.
+    /// The voters. The first one is preferred as leader, and founds the group in a new cluster.
     pub voters: Vec<NodeId>,
-    /// Who only follows.
+    /// The replicas that do not vote.
     pub learners: Vec<NodeId>,
 }
 
@@ -37,14 +37,14 @@ impl Placement {
     }
 }
 
-/// Who holds a group now.
+/// The current replicas of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Current {
-    /// Who votes; during a change those before and after it.
+    /// The voters; during a change, both the old and the new ones.
     pub voters: BTreeSet<NodeId>,
-    /// Who follows.
+    /// The replicas that do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// Who is preferred as leader.
+    /// The preferred leader.
     pub lead: Option<NodeId>,
 }
 
@@ -53,8 +53,8 @@ pub fn founding(topology: &Topology, partitions: u32, replicas: usize) -> BTreeM
     placement(topology, partitions, replicas, &BTreeMap::new())
 }
 
-/// Places all groups: evenly, and with as few replicas moved from where they are as that allows. What has no entry in
-/// `current` is placed as in a new cluster.
+/// Places all groups evenly, moving as few replicas as possible. A group without an entry in `current` is placed as in
+/// a new cluster.
 pub fn placement(
     topology: &Topology,
     partitions: u32,
@@ -81,7 +81,7 @@ pub fn placement(
     spread.balance();
     let mut voters = spread.groups;
     voters.insert(DIRECTORY, directory);
-    balance_leads(&nodes, &voters, &mut leads);
+    balance_leaders(&nodes, &voters, &mut leads);
     let placed = voters.into_iter().map(|(group, voters)| {
         let lead = leads[&group];
         let others = voters.iter().copied().filter(|node| *node != lead);
@@ -129,9 +129,9 @@ pub(crate) fn extended(
     placed
 }
 
-/// A partition's replicas in a new cluster: the leads go round the nodes, and each further round shifts who the other
-/// voters are, so that the leads of a lost node do not all fall on the same neighbour. Group 0 is led by the first node,
-/// so the round starts at the second.
+/// A partition's replicas in a new cluster. Leaders are assigned round-robin, and each round shifts the other voters,
+/// so that the groups of a lost leader do not all fail over to the same neighbour. The first node leads group 0, so the
+/// round starts at the second.
 pub(crate) fn ring(nodes: &[NodeId], partition: u32, replicas: usize) -> Vec<NodeId> {
     let count = nodes.len();
     let (lead, round) = (partition as usize % count, partition as usize / count);
@@ -166,7 +166,7 @@ struct Spread<'a> {
     nodes: &'a [NodeId],
     zones: BTreeMap<NodeId, &'a str>,
     replicas: usize,
-    /// Replicas a node.
+    /// The number of replicas on each node.
     load: BTreeMap<NodeId, usize>,
     groups: BTreeMap<GroupId, BTreeSet<NodeId>>,
 }
@@ -204,7 +204,7 @@ impl<'a> Spread<'a> {
         }
     }
 
-    /// Starts from who holds the group now, without those that leave.
+    /// Starts from the group's current voters, without the nodes that are leaving.
     fn keep(&mut self, group: GroupId, held: Option<&Current>, ring: &[NodeId]) {
         let staying: Vec<NodeId> = match held {
             Some(held) => held.voters.iter().copied().filter(|node| self.nodes.contains(node)).collect(),
@@ -220,7 +220,7 @@ impl<'a> Spread<'a> {
         for group in &groups {
             while self.groups[group].len() > self.replicas {
                 let held = &self.groups[group];
-                // The fullest goes, one that shares its zone before all others.
+                // Remove a replica that shares its zone if there is one, and then the one on the fullest node.
                 let worst = held.iter().copied().max_by_key(|node| {
                     (self.shares_zone(held, *node), self.load[node], std::cmp::Reverse(*node))
                 });
@@ -231,7 +231,7 @@ impl<'a> Spread<'a> {
             while self.groups[group].len() < self.replicas {
                 let held = &self.groups[group];
                 let follows = |node: &NodeId| learners.get(group).is_some_and(|known| known.contains(node));
-                // The emptiest, in a zone of its own if there is one; what follows already has the log.
+                // Prefer an unused zone, then a learner (it already has the log), then the emptiest node.
                 let others = self.nodes.iter().copied().filter(|node| !held.contains(node));
                 let best = others.min_by_key(|node| {
                     (self.shares_zone(held, *node), !follows(node), self.load[node], *node)
@@ -270,7 +270,7 @@ impl<'a> Spread<'a> {
                     if self.load[from] < self.load[to] + 2 {
                         break;
                     }
-                    // Each such move makes the sum of the squares of the loads smaller, so this ends.
+                    // Each move reduces the sum of the squared loads, so the loop terminates.
                     if let Some(group) = self.movable(*from, *to) {
                         self.remove(group, *from);
                         self.add(group, *to);
@@ -296,9 +296,9 @@ impl<'a> Spread<'a> {
     }
 }
 
-/// Gives every node as many leads as any other or one less, changing few of the leads that there are: a lead moves along
-/// the shortest chain of groups from a node with too many to one with too few.
-fn balance_leads(
+/// Balances the preferred leaders so that the nodes' counts differ by at most one, with few changes: leadership shifts
+/// along the shortest chain of groups from a node with too many to one with too few.
+fn balance_leaders(
     nodes: &[NodeId],
     voters: &BTreeMap<GroupId, BTreeSet<NodeId>>,
     leads: &mut BTreeMap<GroupId, NodeId>,
@@ -314,8 +314,8 @@ fn balance_leads(
     loop {
         let mut by_count = nodes.to_vec();
         by_count.sort_by_key(|node| (std::cmp::Reverse(count[node]), *node));
-        let chain = by_count.into_iter().find_map(|from| chain_of_leads(from, voters, leads, &count));
-        // Each chain takes one lead from a node and gives it to one that has two less, so this ends.
+        let chain = by_count.into_iter().find_map(|from| transfer_chain(from, voters, leads, &count));
+        // Each chain moves one leadership to a node that has at least two fewer, so the loop terminates.
         let Some(chain) = chain else { return };
         for (group, to) in chain {
             let from = leads.insert(group, to).expect("every group has a lead");
@@ -325,8 +325,8 @@ fn balance_leads(
     }
 }
 
-/// Which leads to pass on so that `from` has one less and some node with two less has one more.
-fn chain_of_leads(
+/// The transfers that take one leadership from `from` and add one to a node that has at least two fewer.
+fn transfer_chain(
     from: NodeId,
     voters: &BTreeMap<GroupId, BTreeSet<NodeId>>,
     leads: &BTreeMap<GroupId, NodeId>,

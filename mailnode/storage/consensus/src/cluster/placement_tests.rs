@@ -7,7 +7,7 @@ fn topology(nodes: &[NodeId]) -> Topology {
     Topology::from(nodes.iter().map(|id| Peer::new(*id, format!("n{id}:1"))).collect::<Vec<_>>())
 }
 
-/// As everything is once the plan has been carried out.
+/// The state after the plan has been carried out.
 fn carried_out(placed: &BTreeMap<GroupId, Placement>) -> BTreeMap<GroupId, Current> {
     let held = |(group, placed): (&GroupId, &Placement)| {
         let voters = placed.voter_set();
@@ -96,8 +96,8 @@ fn placement_does_not_depend_on_the_order_of_the_nodes() {
 fn growing_and_shrinking_move_no_more_replicas_than_an_even_spread_needs() {
     let mut topology = topology(&[0]);
     let mut placed = founding(&topology, 16, 3);
-    // One to three nodes: each of the 16 groups gets two more. Three to five: 48 replicas over five nodes is nine or ten
-    // each, so 19 go to the two new ones at most. Back: their 19 go to the three others.
+    // One to three nodes: each of the 16 groups gets two more. Three to five: 48 replicas over five nodes is nine or
+    // ten each, so 19 go to the two new ones at most. Back: their 19 go to the three others.
     for (count, most) in [(3u64, 32), (5, 19), (7, 14), (5, 14), (3, 19), (1, 0)] {
         topology.generation += 1;
         topology.nodes = (0..count).map(|id| Peer::new(id, "a:1")).collect();

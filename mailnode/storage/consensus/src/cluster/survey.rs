@@ -8,12 +8,12 @@ use crate::cluster::placement::Current;
 use crate::cluster::topology::Topology;
 use crate::machine::{GroupId, NodeId};
 
-/// What the nodes say that answer.
+/// The reports of the nodes that responded.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     /// The groups that each node holds, and whether its replica may vote.
     pub(crate) held: BTreeMap<NodeId, BTreeMap<GroupId, bool>>,
-    /// The leader of each group that has one, and what it says.
+    /// The leader of each group that has one, and its report.
     pub(crate) led: BTreeMap<GroupId, (NodeId, Led)>,
     /// The highest format level that each node knows.
     pub(crate) max_levels: BTreeMap<NodeId, u32>,
@@ -26,7 +26,7 @@ impl Survey {
         for group in reply.groups {
             held.insert(GroupId(group.group), group.proven);
             let Some(led) = group.led else { continue };
-            // Of two that believe to lead the one with the later term does.
+            // If two nodes claim leadership, the later term wins.
             let known = self.led.get(&GroupId(group.group)).is_some_and(|(_, known)| known.term >= led.term);
             if !known {
                 self.led.insert(GroupId(group.group), (reply.node, led));
@@ -45,7 +45,7 @@ impl Survey {
         self.led.iter().map(current).collect()
     }
 
-    /// The highest format level that every node knows; none while one does not answer.
+    /// The highest format level that every node supports; `None` if a node did not respond.
     pub(crate) fn common_level(&self, topology: &Topology) -> Option<u32> {
         let levels = topology.ids().into_iter().map(|node| self.max_levels.get(&node).copied());
         levels.collect::<Option<Vec<u32>>>()?.into_iter().min()

@@ -7,24 +7,24 @@ use quorumail_proto::peer;
 
 use crate::machine::NodeId;
 
-/// Most nodes of a cluster; bounds what a topology from another node can make us hold.
+/// The most nodes in a cluster; bounds the memory that a peer's topology can take.
 pub const MAX_NODES: usize = 256;
-/// Differences between two topologies that are told one by one.
+/// The most differences between two topologies that an error lists.
 const MAX_LISTED_DIFFERENCES: usize = 8;
 /// Longest address or zone in it, in bytes: a host name (RFC 1035 2.3.4) and a port.
 const MAX_TEXT: usize = 320;
 
-/// A mailnode and where it is reached.
+/// A mailnode and its addresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Peer {
     /// Its number.
     pub id: NodeId,
     /// `host:port` of its peer service.
     pub address: String,
-    /// `host:port` of its admin service. Only told on, not used here.
+    /// `host:port` of its admin service. This crate only passes it on.
     pub admin: String,
-    /// Where it is: replicas of a group are put into different zones where there are enough. Nodes without one are all in
-    /// the same.
+    /// Its failure zone. Replicas of a group are placed in different zones if there are enough. All nodes without a
+    /// zone count as one zone.
     pub zone: String,
     /// Whether its replicas are to move to other nodes.
     pub leaving: bool,
@@ -37,19 +37,19 @@ impl Peer {
     }
 }
 
-/// The nodes that there are to be.
+/// The desired set of nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topology {
     /// Counts changes, from 1. A topology with a higher one replaces this one, wherever it comes from.
     pub generation: u64,
-    /// The nodes that found the groups of a new cluster. They stay the same for ever, so that no two nodes can found one
-    /// group; empty in a newer topology: as before.
+    /// The nodes that found the groups of a new cluster. They never change, so that no two nodes can found the same
+    /// group. An empty list in a newer topology keeps the previous founders.
     pub founders: Vec<NodeId>,
     /// All nodes.
     pub nodes: Vec<Peer>,
 }
 
-/// A topology that cannot be.
+/// An invalid or conflicting topology.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("topology of generation {generation}: {reason}")]
 pub struct TopologyError {
@@ -86,12 +86,12 @@ impl Topology {
         ids.into_iter().collect()
     }
 
-    /// A node of it.
+    /// Looks up a node by its id.
     pub fn node(&self, id: NodeId) -> Option<&Peer> {
         self.nodes.iter().find(|peer| peer.id == id)
     }
 
-    /// What another topology says otherwise, in words: `here` and `there` are this one and the other one. Empty when they are
+    /// Describes how another topology differs; in the text, `here` is this one and `there` the other. Empty if they are
     /// the same.
     pub fn differences(&self, other: &Topology) -> Vec<String> {
         let mut found = Vec::new();
@@ -126,7 +126,7 @@ impl Topology {
         found
     }
 
-    /// Tells this topology from others, for nodes to see that they have the same without sending it. Never zero.
+    /// A checksum with which nodes compare topologies without sending them. Never zero.
     pub(crate) fn fingerprint(&self) -> u32 {
         let mut text = format!("{} {:?}", self.generation, self.founders);
         for id in self.ids() {
@@ -136,12 +136,12 @@ impl Topology {
         crc32c::crc32c(text.as_bytes()).max(1)
     }
 
-    /// Whether two lists say the same, whatever the order of the nodes.
+    /// Whether two topologies are equal, ignoring the order of the nodes.
     pub(crate) fn is_equivalent(&self, other: &Topology) -> bool {
         self.generation == other.generation && self.differences(other).is_empty()
     }
 
-    /// Why another topology of the same generation is not taken up, and what to do.
+    /// The error for a different topology of the same generation, with advice on what to do.
     pub fn refuse_other(&self, other: &Topology) -> TopologyError {
         let mut differences = self.differences(other);
         let more = differences.len().saturating_sub(MAX_LISTED_DIFFERENCES);
@@ -158,10 +158,10 @@ impl Topology {
         TopologyError { generation: self.generation, reason }
     }
 
-    /// Looks at what must hold of every topology.
+    /// Checks the invariants of a topology.
     ///
     /// # Errors
-    /// What does not, in words.
+    /// The first invariant that is violated.
     pub fn check(&self) -> Result<(), TopologyError> {
         let wrong = |reason: String| Err(TopologyError { generation: self.generation, reason });
         if self.generation == 0 {

@@ -8,15 +8,15 @@ const PERMANENT: u64 = u64::MAX;
 /// The error that peers receive while the log on this node must not grow.
 pub(crate) const READ_ONLY: &str = "this node is read-only because its disk is full";
 
-/// What a node's log may still grow by.
+/// What a node may still append to its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Writes {
     /// Everything.
     All,
-    /// What other nodes lead; no commands proposed here.
+    /// Entries from other leaders; the node itself proposes no commands.
     OfOtherLeaders,
-    /// Votes and marks.
+    /// Only votes and marks.
     Nothing,
 }
 
@@ -57,7 +57,7 @@ impl Availability {
         self.leaving.store(PERMANENT, Ordering::Release);
     }
 
-    /// Begins a step-aside and returns its number; none if the node is leaving permanently.
+    /// Begins a step-aside and returns its number; `None` if the node is leaving permanently.
     pub(crate) fn begin_aside(&self) -> Option<u64> {
         let turn = self.turns_aside.fetch_add(1, Ordering::Relaxed) + 1;
         let begin = |now| (now != PERMANENT).then_some(turn);

@@ -12,10 +12,10 @@ pub(crate) struct DiskReport {
     pub(crate) slow: bool,
 }
 
-/// How this node's disk is.
+/// The health of this node's disk.
 #[derive(Debug, Default)]
 pub(crate) struct DiskHealth {
-    /// Median time of a sync in microseconds; zero when nothing is known.
+    /// Median time of a sync in microseconds; zero if unknown.
     sync_us: AtomicU64,
     slow: AtomicBool,
 }
@@ -26,7 +26,7 @@ impl DiskHealth {
         self.slow.load(Ordering::Relaxed)
     }
 
-    /// Median time of a sync in microseconds; zero when nothing is known.
+    /// Median time of a sync in microseconds; zero if unknown.
     pub(crate) fn sync_us(&self) -> u64 {
         self.sync_us.load(Ordering::Relaxed)
     }

@@ -18,17 +18,17 @@ use crate::replica::group::{Group, Leader};
 use crate::replica::quiescence;
 use crate::types::Vote;
 
-/// To whom a lease is released that nobody takes over: no node has this number.
+/// The transfer target that only releases a lease: no node has this id.
 const NO_NODE: NodeId = NodeId::MAX;
-/// The first survivor in line asks at once, each other one so much later than the one before it.
+/// The first survivor in line campaigns at once, and each further one this much later than the one before it.
 const CAMPAIGN_STAGGER: Duration = Duration::from_millis(60);
-/// Between two pre-votes: the others may notice the loss a little later.
+/// The interval between pre-votes; the other voters may notice the loss a little later.
 const PRE_VOTE_INTERVAL: Duration = Duration::from_millis(20);
-/// After it, once somebody stands, somebody must lead; longer than a slow disk takes to write a vote. Survivors who stand at
-/// once split the votes, and one who stands late topples one just elected. Then the first in line asks again, each other
-/// one so much later than the one before it.
+/// How long a campaign may take to produce a leader; longer than a slow disk takes to write a vote. Simultaneous
+/// candidates split the vote, and a late one deposes a leader that was just elected. After the timeout the first in
+/// line campaigns again, and each further one this much later than the one before it.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(250);
-/// Pre-votes asked for by one survivor. After that the timeouts of the engine take over.
+/// The most pre-votes that one survivor starts. After that, the engine's own timeouts take over.
 const ATTEMPTS: usize = 10;
 
 /// A process has ended: the groups that it led need another leader.
@@ -80,7 +80,7 @@ async fn succeed(core: Arc<Core>, group: Arc<Group>, lost: Leader) {
     }
 }
 
-/// The lost leader's vote as this replica holds it; none when it has a newer one.
+/// The lost leader's vote as this replica holds it; `None` if it has a newer one.
 fn vote_of(group: &Group, lost: Leader) -> Option<Vote> {
     let metrics = group.raft.server_metrics();
     let metrics = metrics.borrow_watched();
@@ -89,7 +89,8 @@ fn vote_of(group: &Group, lost: Leader) -> Option<Vote> {
     is_its.then_some(vote)
 }
 
-/// How many survivors come before this node; none when it does not vote. Those whose pulse has stopped are passed over.
+/// The number of survivors that campaign before this node; `None` if it is not a voter. Voters whose pulse has stopped
+/// are skipped.
 fn turn(core: &Core, group: &Group, lost: Leader) -> Option<u32> {
     let metrics = group.raft.server_metrics();
     let mut voters: Vec<NodeId> = metrics.borrow_watched().membership_config.voter_ids().collect();

@@ -1,10 +1,10 @@
-//! How the node learns that a group has to stop: its state machine or its log failed, and going on would not be safe.
+//! Reports that the node must stop, because a group's state machine or log failed and continuing would be unsafe.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// Carries the first reason to stop to whoever waits for one.
+/// Broadcasts the first reason to stop.
 #[derive(Debug, Clone)]
 pub(crate) struct Fatal(Arc<watch::Sender<Option<String>>>);
 
@@ -30,7 +30,7 @@ impl Fatal {
                 return reason;
             }
             if reason.changed().await.is_err() {
-                // Cannot be: the sender lives in self.
+                // Unreachable: `self` owns the sender.
                 std::future::pending::<()>().await;
             }
         }

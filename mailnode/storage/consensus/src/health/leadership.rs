@@ -15,22 +15,22 @@ use crate::replica::group::{Group, current_leader};
 use crate::replica::quiescence;
 use crate::transport::handshake::Handshake;
 
-/// How often leads, memberships and failures are looked at.
+/// The interval between checks of the engines and their leadership.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the preferred leader must have been in sync before leadership returns to it.
-const HEALTHY_BEFORE_LEAD: Duration = Duration::from_secs(3);
-/// After an attempt to give a group's lead away, the next one waits for so long.
+const HEALTHY_BEFORE_TRANSFER: Duration = Duration::from_secs(3);
+/// The least time between two attempts to transfer a group's leadership.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(10);
 /// How long a transfer may take before another replica is tried.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Between two looks whether a transfer has succeeded or a replica is ready for one.
+/// The interval between checks whether a replica is ready for a transfer.
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(50);
 /// More than one, because a single call can fail on a stale connection.
 const NO_SUCCESSOR_ROUNDS: u32 = 3;
-/// For the leads to move away from a node that must not write any more, and before the next try.
+/// The timeout for moving leadership away from a read-only node, and the pause before the next attempt.
 const READ_ONLY_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_ONLY_PAUSE: Duration = Duration::from_secs(5);
-/// The order in which the other voters are asked to take a lead goes round this many.
+/// The modulus of the rotation that orders the other voters as transfer targets.
 const ROTATION_SIZE: u64 = 8;
 
 /// The progress of a group's leader towards a transfer.
@@ -90,7 +90,7 @@ async fn balance(core: &Core, handshake: &Handshake, group: &Arc<Group>, watched
         return;
     }
     let since = *watched.in_sync_since.get_or_insert_with(Instant::now);
-    if since.elapsed() < HEALTHY_BEFORE_LEAD || watched.was_tried_within(TRANSFER_PAUSE) {
+    if since.elapsed() < HEALTHY_BEFORE_TRANSFER || watched.was_tried_within(TRANSFER_PAUSE) {
         return;
     }
     watched.try_now();
@@ -115,7 +115,7 @@ async fn transfer_to_intact_replica(
         return;
     }
     watched.try_now();
-    // Another one each time, should one of them not take it.
+    // Try a different voter each time, in case one declines.
     let target = able[watched.tries % able.len()];
     if should_lead(handshake, group, target).await {
         log_and_transfer(core, group, target, "transferring leadership to an intact replica").await;
@@ -153,11 +153,11 @@ pub(crate) async fn hand_over(core: &Core, handshake: &Handshake, within: Durati
     transfer_all(core, handshake, within).await
 }
 
-/// Moves the leads to nodes that take them; returns how many are left.
+/// Transfers leadership to nodes that accept it; returns how many groups this node still leads.
 async fn transfer_all(core: &Core, handshake: &Handshake, within: Duration) -> usize {
     let groups = core.groups();
     let moves = groups.iter().map(|group| hand_over_one(core, handshake, group));
-    // Whatever could be moved in time has been; what has not is counted below.
+    // A timeout is not an error: the remaining groups are counted below.
     let _ = tokio::time::timeout(within, futures::future::join_all(moves)).await;
     led_count(core)
 }

@@ -29,15 +29,14 @@ use crate::transport::wire::FORMAT;
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause before a stream that could not be opened is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// Pulses handed to the transport and not yet taken by it. More than one in a row means that the peer does not take
-/// them, and there is no point in queueing more.
+/// Pulses that may wait for the transport. A backlog means that the peer is not reading, so queueing more is pointless.
 const QUEUED_PULSES: usize = 4;
 
-/// Why there is no stream.
+/// Why the stream could not be opened.
 enum NotOpen {
     /// The peer's host refuses the connection or is unreachable.
     Gone(String),
-    /// Anything else, silence above all: proves nothing.
+    /// Any other failure, especially a timeout. It does not prove that the process is gone.
     Unclear(String),
 }
 
@@ -45,7 +44,7 @@ enum NotOpen {
 /// node.
 pub(crate) async fn keep(core: Arc<Core>, incarnation: u64, link: Arc<Link>) {
     let peer = link.peer.id;
-    // Whether the peer was there when it was last known for certain.
+    // Whether the peer was alive at the last conclusive attempt.
     let mut present = false;
     loop {
         match open(&core, incarnation, &link).await {
@@ -54,7 +53,8 @@ pub(crate) async fn keep(core: Arc<Core>, incarnation: u64, link: Arc<Link>) {
                 let opened = Instant::now();
                 let end = send(&core, &link, frames, echoes, pulses).await;
                 tracing::debug!(peer, %end, "pulse stream is down");
-                // At once, to learn whether the peer is there; but not for ever with one that ends every stream.
+                // Reconnect at once to learn whether the peer is alive, but do not spin on a peer that closes every
+                // stream.
                 if opened.elapsed() > RETRY_PAUSE {
                     continue;
                 }
@@ -71,7 +71,7 @@ pub(crate) async fn keep(core: Arc<Core>, incarnation: u64, link: Arc<Link>) {
     }
 }
 
-/// Makes the pulses of one stream: lists are only sent when they have changed.
+/// Builds the pulses of one stream. Lists are sent only when they have changed.
 struct PulseBuilder<'a> {
     core: &'a Core,
     incarnation: u64,
@@ -113,7 +113,7 @@ async fn open<'a>(
     // again.
     let mut client = link.fresh_client().map_err(NotOpen::Unclear)?;
     let (frames, queue) = mpsc::channel(QUEUED_PULSES);
-    // The first pulse goes with the request: the receiver knows from the start whose stream it is.
+    // The first pulse goes with the request, so that the receiver knows the sender from the start.
     let mut pulses = PulseBuilder { core, incarnation, peer: link.peer.id, offers: None, accepted: None };
     frames.try_send(pulses.next()).expect("the queue is empty");
     match timeout(OPEN_TIMEOUT, client.pulse(ReceiverStream::new(queue))).await {
@@ -126,8 +126,8 @@ async fn open<'a>(
     }
 }
 
-/// Whether the connection was refused or there is no way to the host. A name that does not resolve any more proves
-/// nothing: it says as much of the resolver.
+/// Whether the connection was refused or the host is unreachable. A name that no longer resolves proves nothing,
+/// because the resolver may be at fault.
 fn is_gone(status: &Status) -> bool {
     let mut cause: Option<&(dyn Error + 'static)> = Some(status);
     while let Some(error) = cause {
@@ -165,8 +165,8 @@ async fn send(
                 Err(status) => return crate::transport::lane::status_text(&status),
             },
         }
-        // Room first: a list that is not sent must not be taken for sent. No room means that the peer takes no pulses
-        // for now, and it will miss this one.
+        // Reserve before building, so that an unsent list is not recorded as sent. A full queue means that the peer is
+        // not reading, and it misses this pulse.
         match frames.try_reserve() {
             Ok(room) => room.send(pulses.next()),
             Err(mpsc::error::TrySendError::Full(())) => {}
@@ -177,7 +177,8 @@ async fn send(
     }
 }
 
-/// Takes the pulses of one peer until its stream ends. `echoes` is only kept: dropping it ends the answer.
+/// Receives the pulses of one peer until its stream ends. `echoes` is only held, because dropping it ends the response
+/// stream.
 pub(crate) async fn receive(
     core: Arc<Core>,
     mut frames: Streaming<PulseFrame>,

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::health::disk_health::DiskReport;
 
-/// What is known of a peer's process.
+/// The last known state of a peer's process.
 #[derive(Debug, Default)]
 struct PeerReport {
     incarnation: Option<u64>,
@@ -27,12 +27,12 @@ struct PeerReport {
 #[derive(Debug, Default)]
 pub(crate) struct PeerPulse {
     known: Mutex<PeerReport>,
-    /// The next pulse carries something new and should not wait for its time.
+    /// Sends the next pulse early, because it carries a change.
     pub(crate) hurry: Notify,
 }
 
 impl PeerPulse {
-    /// Takes a pulse; returns whether the peer has been restarted since the last one.
+    /// Records a pulse; returns whether the peer has been restarted since the last one.
     pub(crate) fn hear(&self, frame: PulseFrame) -> bool {
         let mut known = self.known.lock();
         known.heard = Some(Instant::now());
@@ -56,7 +56,7 @@ impl PeerPulse {
         self.known.lock().accepted.contains(offer)
     }
 
-    /// How its disk is; none when it has had nothing to sync, or no pulse has come within this time.
+    /// The peer's disk report; `None` if it has had nothing to sync, or has sent no pulse within this time.
     pub(crate) fn disk(&self, within: Duration) -> Option<DiskReport> {
         let known = self.known.lock();
         known.disk.filter(|_| known.heard.is_some_and(|heard| heard.elapsed() < within))

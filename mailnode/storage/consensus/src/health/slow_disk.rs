@@ -20,34 +20,34 @@ use crate::node_core::Core;
 use crate::replica::group::Group;
 use crate::transport::handshake::Handshake;
 
-/// How often the journal is asked how long its syncs take. A sample is the mean of the syncs in this time.
+/// The interval between samples of the journal's sync time. A sample is the mean of the syncs in this time.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
-/// Samples whose median is the disk's figure: one slow moment decides nothing.
+/// The number of samples whose median rates the disk, so that one slow moment has no effect.
 const SAMPLES: usize = 12;
-/// Fewer samples say nothing.
+/// The fewest samples from which a median is computed.
 const ENOUGH_SAMPLES: usize = 6;
-/// A faster disk is not slow, whatever the others do. Disks of data centres sync in 0.1 to 15 ms.
+/// A disk that syncs faster than this is never slow, whatever the peers report. Data centre disks sync in 0.1 to 15 ms.
 const SLOW_SYNC: Duration = Duration::from_millis(50);
-/// So many times slower than the peers' is slow, ...
+/// A disk is slow if its syncs take this many times as long as the peers'.
 const SLOW_FACTOR: u32 = 4;
-/// ... once it has been so for so many samples in a row: where all disks become slow at the same time, as on shared storage,
-/// the medians of the peers show it a little later than the first one, and their pulses later still.
+/// The consecutive slow samples that are required. When all disks slow down together, as on shared storage, the peers'
+/// medians show it a little later than the first one, and their pulses later still.
 const SLOW_SAMPLES: usize = 3;
-/// A slow disk is healthy again below `SLOW_SYNC` or `SLOW_FACTOR` divided by this, ...
+/// A slow disk is healthy again below `SLOW_SYNC` or `SLOW_FACTOR` divided by this.
 const RECOVERY_FACTOR: u32 = 2;
-/// ... for so many samples in a row.
+/// The consecutive healthy samples that are required.
 const RECOVERY_SAMPLES: usize = 20;
-/// After an attempt to give a group's lead away, the next one waits for so long.
+/// The least time between two attempts to transfer a group's leadership.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(10);
 
-/// The last samples, and what they say.
+/// The recent samples, and the verdict on them.
 struct SlowDiskDetector {
     before: Stats,
-    /// When nothing waited for a sync last, or one ended.
+    /// The last time that a sync finished or none was pending.
     progress: Instant,
     samples: VecDeque<Duration>,
     slow: bool,
-    /// Samples in a row that spoke against `slow`.
+    /// Consecutive samples that contradict `slow`.
     against: usize,
 }
 
@@ -62,8 +62,8 @@ impl SlowDiskDetector {
         }
     }
 
-    /// Takes up what the journal has done since the last time; answers whether that says anything. Nothing to sync is no
-    /// sample; a sync that does not end takes as long as it has been waited for.
+    /// Samples the journal's syncs since the last call, and returns whether there was a sample. An idle journal gives
+    /// none; an unfinished sync counts with its duration so far.
     fn sample(&mut self, now: Stats, at: Instant) -> bool {
         let syncs = u32::try_from(now.syncs.saturating_sub(self.before.syncs)).unwrap_or(u32::MAX);
         let time = now.sync_time.saturating_sub(self.before.sync_time);
@@ -92,7 +92,7 @@ impl SlowDiskDetector {
         (self.samples.len() >= ENOUGH_SAMPLES).then(|| median(samples.collect())).flatten()
     }
 
-    /// Whether the disk is slow beside disks with these figures; to be asked once a sample.
+    /// Whether the disk is slow compared with the peers' sync times. Call it once per sample.
     fn judge(&mut self, peers: Vec<Duration>) -> bool {
         let Some(own) = self.median() else { return self.slow };
         let peers = median(peers);
@@ -111,7 +111,7 @@ impl SlowDiskDetector {
     }
 }
 
-/// The lower one of two in the middle: where half of the disks are slow the others are the measure.
+/// The lower median: if half of the disks are slow, the fast half is the reference.
 fn median(mut of: Vec<Duration>) -> Option<Duration> {
     of.sort_unstable();
     of.get(of.len().checked_sub(1)? / 2).copied()
@@ -148,7 +148,7 @@ pub(crate) async fn watch(core: Arc<Core>, handshake: Arc<Handshake>) {
     }
 }
 
-/// Gives leads to voters with a better disk, each group's at most once a pause.
+/// Transfers leadership to voters with a faster disk, at most once per [`TRANSFER_PAUSE`] for each group.
 async fn transfer_to_faster_disks(
     core: &Core,
     handshake: &Handshake,
@@ -183,14 +183,14 @@ fn peer_disks(core: &Core) -> BTreeMap<NodeId, DiskReport> {
     links.filter_map(|link| Some((link.peer.id, link.pulse.disk(lease)?))).collect()
 }
 
-/// The voter in step with the best disk, if that is far better than this node's; the preferred leader where it is one
-/// of those.
+/// The in-sync voter with the fastest disk, among those far faster than this node's. The preferred leader wins if it is
+/// one of them.
 fn better_disk(core: &Core, group: &Group) -> Option<NodeId> {
     let own = Duration::from_micros(core.disk.sync_us());
     let disks = peer_disks(core);
     let preferred = *group.preferred.lock();
-    let in_step = core.in_sync(group).into_iter().filter(|node| group.is_voter(*node));
-    let better = in_step.filter_map(|node| {
+    let in_sync_voters = core.in_sync(group).into_iter().filter(|node| group.is_voter(*node));
+    let better = in_sync_voters.filter_map(|node| {
         let disk = disks.get(&node).filter(|disk| !disk.slow && disk.sync * RECOVERY_FACTOR <= own)?;
         Some((Some(node) != preferred, disk.sync, node))
     });
@@ -205,7 +205,7 @@ mod tests {
         Duration::from_millis(milliseconds)
     }
 
-    /// A journal that does 10 syncs a sample, each as long as given.
+    /// A journal that does 10 syncs per sample, each as long as given.
     fn judged(judge: &mut SlowDiskDetector, each: Duration, samples: usize, peers: &[Duration]) -> bool {
         let mut slow = judge.slow;
         for _ in 0..samples {

@@ -16,9 +16,10 @@ use tokio::time::Instant;
 use crate::machine::{GroupId, MachineError};
 use crate::metrics::Counters;
 
-/// Between two tries to read such a replica, while no other can take the lead.
+/// The interval between attempts to read such a replica, while no other can take over leadership.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// After so long without a try it counts as whole again: the disk may have been mended, and if not, the next try tells.
+/// After this long without an attempt the replica counts as intact again. The disk may have been repaired; if not, the
+/// next attempt shows it.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Which of the replicas here could not be read.
@@ -33,7 +34,7 @@ impl Unreadable {
         Unreadable { tried: Mutex::default(), counters }
     }
 
-    /// A replica could not be read in full.
+    /// Records that a replica could not be read in full.
     pub(crate) fn note(&self, group: GroupId, error: &MachineError) {
         self.counters.snapshot_unreadable();
         let before = self.tried.lock().insert(group, Instant::now());
@@ -56,7 +57,7 @@ impl Unreadable {
         }
     }
 
-    /// Whether a replica could not be read, and nothing tells that it can be now.
+    /// Whether the last attempt to read a replica failed, and that result has not expired.
     pub(crate) fn is(&self, group: GroupId) -> bool {
         self.tried.lock().get(&group).is_some_and(|tried| tried.elapsed() < EXPIRY_TIMEOUT)
     }
@@ -66,7 +67,7 @@ impl Unreadable {
         self.tried.lock().get(&group).is_some_and(|tried| tried.elapsed() < RETRY_INTERVAL)
     }
 
-    /// How many there are.
+    /// The number of unreadable replicas.
     pub(crate) fn count(&self) -> u64 {
         self.tried.lock().values().filter(|tried| tried.elapsed() < EXPIRY_TIMEOUT).count() as u64
     }

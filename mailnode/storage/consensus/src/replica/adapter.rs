@@ -1,5 +1,5 @@
-//! Between the engine and the state machine of a group: batches of committed entries become one call on a blocking
-//! thread, positions become bytes, snapshots become a manifest that is streamed only when somebody needs it.
+//! Adapts a group's state machine to the engine. A batch of committed entries becomes one blocking call, a position
+//! becomes bytes, and a snapshot is a manifest whose data is streamed only on demand.
 
 use std::io;
 use std::sync::Arc;
@@ -26,17 +26,17 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, Adapter>;
 
 /// Commands applied in one call.
 const MAX_APPLY_ENTRIES: usize = 512;
-/// So many are applied without a thread of their own: some tens of microseconds each, as a rule.
+/// A batch of at most this many commands may be applied on the calling thread: each usually takes tens of microseconds.
 const FEW_ENTRIES: usize = 16;
 /// Version of the position's encoding.
 const POSITION_FORMAT: u8 = 2;
 
-/// How far a state machine is, as openraft wants to know it. What the state machine keeps is this, encoded.
+/// The position of a state machine, as openraft needs it. The state machine stores its encoding.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Applied {
     pub(crate) last: Option<LogId>,
     pub(crate) membership: StoredMembership,
-    /// The format level that stands there.
+    /// The format level in force at this position.
     pub(crate) level: u32,
     /// Only for the directory of a cluster that has grown. It follows the other fields.
     #[serde(skip)]
@@ -72,18 +72,18 @@ impl Applied {
     }
 }
 
-/// The index of the last log entry in a state with this position, as the state machine was given it; none for other bytes,
-/// and while nothing is applied.
+/// Decodes the index of the last applied log entry from a state machine's position. `None` if the bytes are not a
+/// position, or nothing has been applied.
 pub fn applied_index(position: &[u8]) -> Option<u64> {
     // The group is only for the text of an error.
     Applied::decode(GroupId(0), position).ok()?.last.map(|last| last.index)
 }
 
-/// A snapshot in the engine's hands.
+/// The snapshot data that the engine passes around.
 pub(crate) enum SnapshotData {
-    /// To be opened and streamed by whoever sends it.
+    /// The sender opens and streams it.
     OnDemand,
-    /// Received in full, not yet in force; with the format level and the layout at its position.
+    /// Received in full, not yet installed; with the format level and the layout at its position.
     Received(Box<dyn SnapshotWriter>, u32, Option<Arc<Layout>>),
 }
 
@@ -132,7 +132,7 @@ impl Adapter {
         })
     }
 
-    /// Follows what has been applied.
+    /// Subscribes to the applied position.
     pub(crate) fn progress(&self) -> watch::Receiver<Applied> {
         self.progress.subscribe()
     }
@@ -144,7 +144,7 @@ impl Adapter {
 
     async fn apply_batch(&mut self, batch: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let Some((last, _)) = batch.last() else { return Ok(()) };
-        // The state machine will point at our journal's records: they must be there after a crash.
+        // The state machine will refer to records in this node's journal, so they must survive a crash.
         if !mutation::is(Mutation::ApplyBeforeDurable) {
             self.log.wait_durable(last.log_id.index).await;
         }
@@ -193,7 +193,7 @@ impl Adapter {
         Ok(())
     }
 
-    /// Stops rather than apply what this version does not know: skipping it would make replicas differ.
+    /// Stops rather than apply an unsupported level: skipping it would make the replicas diverge.
     fn check_level(&self) -> io::Result<()> {
         let wrong = |error: LevelError| MachineError { group: self.group.0, reason: error.to_string() };
         self.levels.check(self.applied.level).map_err(|error| self.stop(wrong(error)))
@@ -241,7 +241,7 @@ impl RaftStateMachine<TypeConfig> for Adapter {
                 first.inspect_err(|error| self.fatal.report(format!("group {}: {error}", self.group.0)))?;
             let mut bytes = command_bytes(&first.0);
             let mut batch = vec![first];
-            // Whatever is there without waiting goes into the same call.
+            // Entries that are ready without waiting go into the same call.
             while batch.len() < MAX_APPLY_ENTRIES && bytes < BATCH_BYTES as usize {
                 let Some(Some(entry)) = entries.next().now_or_never() else { break };
                 let entry = entry
@@ -299,7 +299,7 @@ impl RaftStateMachine<TypeConfig> for Adapter {
     }
 }
 
-/// "Builds" a snapshot: tells the engine how far the state machine is, which lets it purge the log before that.
+/// "Builds" a snapshot by reporting the applied position to the engine, which lets it purge the log before that.
 pub(crate) struct ManifestBuilder(SnapshotMeta);
 
 impl RaftSnapshotBuilder<TypeConfig> for ManifestBuilder {

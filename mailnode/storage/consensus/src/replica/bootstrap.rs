@@ -9,7 +9,7 @@ use crate::node_core::Core;
 use crate::replica::group::Group;
 use crate::transport::handshake::Handshake;
 
-/// Between two questions whether the other voters are there, when a group may have to be bootstrapped.
+/// The interval between polls of the other voters while a group may need to be bootstrapped.
 const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(100);
 
 /// Initialises a group, unless it already exists somewhere. Only one node may initialise a given group.

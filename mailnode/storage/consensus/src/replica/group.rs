@@ -21,7 +21,7 @@ use crate::snapshots::snapshot_slot::Incoming;
 use crate::storage::log::GroupLog;
 use crate::types::{AppendRequest, LogId, Membership, VoteRequest, term_of};
 
-/// Who leads, as far as this node knows.
+/// The leader and its term, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Leader {
     pub(crate) node: Option<NodeId>,
@@ -40,22 +40,22 @@ pub(crate) struct Group {
     pub(crate) id: GroupId,
     pub(crate) raft: Raft,
     pub(crate) log: GroupLog,
-    /// Who should lead, once it is well; none as long as that is not known.
+    /// The node that should lead when it is healthy; `None` while that is unknown.
     pub(crate) preferred: Mutex<Option<NodeId>>,
     pub(crate) applied: watch::Receiver<Applied>,
     pub(crate) leader: watch::Sender<Leader>,
-    /// What must have been applied before this replica may vote; see [`Group::may_vote_for`].
+    /// The entry that must be applied before this replica may vote; see [`Group::may_vote_for`].
     proof: watch::Sender<Option<LogId>>,
     /// The lowest term whose leader may be followed by a replica that may not vote yet; see [`crate::replica::rejoin`].
     follows_from: Mutex<Option<u64>>,
     /// Cancelled when the replica is removed or the node stops.
     pub(crate) stop: CancellationToken,
-    /// Whether it was made while the node runs, and has not caught up since.
+    /// Whether it was created at run time, and has not caught up since.
     joining: AtomicBool,
     pub(crate) incoming: Incoming,
     /// When a leader was last heard here, in milliseconds since `started`; zero before the first time.
     heard: AtomicU64,
-    /// The last lease that was released before its time.
+    /// The last lease that was released early.
     released: Mutex<Option<Released>>,
     started: Instant,
     pub(crate) quiet: Quiet,
@@ -112,7 +112,7 @@ impl Group {
         self.log.is_proven() || request.last_log_id.is_none_or(|last| last.index == 0)
     }
 
-    /// Whether this replica may take anything from a leader of the term.
+    /// Whether this replica may accept anything from a leader of the term.
     pub(crate) fn may_follow(&self, term: u64) -> bool {
         if mutation::is(Mutation::FollowOnEmptyDisk) {
             return true;
@@ -135,14 +135,14 @@ impl Group {
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX).max(1)
     }
 
-    /// Remembers that the lease of the term's leader is released before its time.
+    /// Remembers that the lease of the term's leader is released early.
     pub(crate) fn release_lease(&self, term: u64) {
         *self.released.lock() = Some(Released { term, at: Instant::now() });
     }
 
-    /// Whether a leader whose lease was released has been heard again since, within the lease: its appends, and a pulse of
-    /// its process, for appends may have been on their way when it ended. The engine does not take up a released lease
-    /// again in the same term, so without this a false alarm would leave the leader open to being disturbed from then
+    /// Whether a leader whose lease was released has been heard again within the lease. That takes an append and also a
+    /// pulse, because appends may have been in flight when its process ended. The engine does not renew a released
+    /// lease in the same term, so without this check a false alarm would leave the leader open to disruption from then
     /// on.
     pub(crate) fn leader_is_back(&self, lease: Duration, pulse: Option<Instant>) -> bool {
         let Some(released) = *self.released.lock() else { return false };
@@ -154,21 +154,21 @@ impl Group {
             && self.now() < heard.saturating_add(lease)
     }
 
-    /// Whether a leader's append, a heartbeat as a rule, has come within a time.
+    /// Whether an append from a leader, usually a heartbeat, has arrived within this time.
     pub(crate) fn heard_within(&self, within: Duration) -> bool {
         let heard = self.heard.load(Ordering::Relaxed);
         let within = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
         heard > 0 && self.now() < heard.saturating_add(within)
     }
 
-    /// Looks at an append request on its way in, for [`Group::may_vote_for`] and [`Group::leader_is_back`].
+    /// Records an incoming append request, for [`Group::may_vote_for`] and [`Group::leader_is_back`].
     pub(crate) fn observe_append(&self, request: &AppendRequest) {
         self.heard.store(self.now(), Ordering::Relaxed);
         if self.log.is_proven() {
             return;
         }
         let Some(commit) = request.leader_commit else { return };
-        // A leader knows all that was committed before it once an entry of its own term is.
+        // A leader's commit index covers all earlier terms once an entry of its own term is committed.
         if request.vote.leader_id.term == term_of(&commit) {
             self.proof.send_if_modified(|proof| {
                 let first = proof.is_none();
@@ -178,7 +178,7 @@ impl Group {
         }
     }
 
-    /// Waits until the replica may vote, and remembers it; false when the group ends before.
+    /// Waits until the replica may vote, and records that durably. Returns false if the group stops first.
     pub(crate) async fn prove_when_caught_up(&self) -> bool {
         let (mut applied, mut proof) = (self.applied.clone(), self.proof.subscribe());
         while !self.log.is_proven() {
@@ -189,8 +189,8 @@ impl Group {
                 tracing::info!(group = self.id.0, ?last, "replica is caught up and may vote");
                 return true;
             }
-            // Either may be the last to come: all may have been applied, from a snapshot, before a leader tells that it
-            // was all, and in an idle group nothing follows.
+            // Either can change last: a snapshot may supply everything before a leader announces its commit index, and
+            // in an idle group nothing follows.
             let changed = tokio::select! {
                 changed = applied.changed() => changed,
                 changed = proof.changed() => changed,
@@ -216,12 +216,12 @@ impl Group {
             || metrics.last_quorum_acked.is_some_and(|acked| acked.into_inner().elapsed() < lease)
     }
 
-    /// Notes that the replica was made while the node runs.
+    /// Notes that the replica was created at run time.
     pub(crate) fn set_joining(&self) {
         self.joining.store(true, Ordering::Release);
     }
 
-    /// Whether the replica was made while the node runs and has not caught up yet.
+    /// Whether the replica was created at run time and has not caught up yet.
     pub(crate) fn is_joining(&self) -> bool {
         self.joining.load(Ordering::Acquire) && !self.log.is_proven()
     }
@@ -238,7 +238,7 @@ impl Group {
         self.membership().voter_ids().any(|voter| voter == node)
     }
 
-    /// The format level that stands in its log, as far as it is applied here.
+    /// The format level at the last entry applied here.
     pub(crate) fn level(&self) -> u32 {
         self.applied.borrow().level
     }

@@ -29,9 +29,9 @@ use crate::node_core::Core;
 use crate::replica::group::Group;
 use crate::replica::quiescence_state::{Mark, Phase};
 
-/// A group without commands and reads for so long is offered to be quiet.
+/// A leader offers quiescence after this long without commands and reads.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often groups are looked at.
+/// The interval between checks of the groups.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 fn listed(group: GroupId, mark: Mark) -> QuietGroup {
@@ -39,7 +39,7 @@ fn listed(group: GroupId, mark: Mark) -> QuietGroup {
 }
 
 impl Group {
-    /// What the engine knows here, when the log is applied to its end: then it is what a quiet group agrees on.
+    /// The term and the last index, if the whole log is applied. The replicas of a quiet group agree on these.
     fn mark(&self) -> Option<Mark> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -81,13 +81,13 @@ impl Group {
         }
     }
 
-    /// Looks at a request of the leader, before it is handed to the engine.
+    /// Wakes a quiet follower if a request of the leader requires it. Call it before the engine gets the request.
     pub(crate) async fn wake_by_append(&self, carries_entries: bool) {
         let dismissed = match &*self.quiet.phase.lock() {
             Phase::Following { dismissed, .. } => dismissed.is_some(),
             _ => return,
         };
-        // A heartbeat alone may have been on its way when the leader went silent.
+        // A heartbeat alone may have been in flight when the leader went silent.
         if carries_entries || dismissed {
             self.wake().await;
         }
@@ -118,7 +118,7 @@ impl Group {
     }
 }
 
-/// There is something to do for a group: it must not be quiet.
+/// Records work for a group, and wakes it if it is quiet.
 pub(crate) async fn note_activity(core: &Core, group: &Group) {
     group.quiet.touch();
     if group.quiet.is_asleep() {
@@ -162,7 +162,7 @@ pub(crate) fn offers(core: &Core, peer: NodeId) -> Vec<QuietGroup> {
     offered.collect()
 }
 
-/// What this node has accepted of a peer's offers.
+/// The offers of a peer that this node has accepted.
 pub(crate) fn acceptances(core: &Core, peer: NodeId) -> Vec<QuietGroup> {
     let accepted =
         core.groups().into_iter().filter_map(|group| Some(listed(group.id, group.quiet.acceptance(peer)?)));
@@ -184,13 +184,13 @@ fn has_accepted(core: &Core, peer: NodeId, group: GroupId, mark: Mark) -> bool {
     link.pulse.is_fresh(core.config.lease()) && link.pulse.accepts(&listed(group, mark))
 }
 
-/// Since when a group has had nothing to do.
+/// The start of a group's current idle period.
 struct IdlePeriod {
     activity: u64,
     since: Instant,
 }
 
-/// Puts groups to sleep, and wakes those whose other replicas are not there any more.
+/// Puts groups to sleep, and wakes those whose other replicas are gone.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut idle_periods: BTreeMap<GroupId, IdlePeriod> = BTreeMap::new();
     loop {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::machine::NodeId;
 
-/// What every replica of a quiet group has.
+/// The log position that all replicas of a quiet group share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) term: u64,
@@ -25,7 +25,7 @@ pub(crate) enum Phase {
     Offered { mark: Mark, followers: Arc<[NodeId]> },
     /// Accepted by all followers: this node leads and is silent.
     Leading { mark: Mark, followers: Arc<[NodeId]> },
-    /// Accepted by this node. `dismissed`: since when the leader does not name the group any more.
+    /// Accepted by this node. `dismissed`: when the leader stopped listing the group.
     Following { leader: NodeId, mark: Mark, dismissed: Option<Instant> },
 }
 
@@ -33,9 +33,9 @@ pub(crate) enum Phase {
 #[derive(Debug, Default)]
 pub(crate) struct Quiet {
     pub(crate) phase: Mutex<Phase>,
-    /// Whether the phase is another one than `Awake`.
+    /// Whether the phase is not `Awake`.
     pub(crate) asleep: AtomicBool,
-    /// Counts what gives the leader something to do.
+    /// Counts the events that give the leader work.
     pub(crate) activity: AtomicU64,
     /// Notified whenever the phase returns to `Awake`.
     awake: Notify,
@@ -44,9 +44,10 @@ pub(crate) struct Quiet {
 }
 
 impl Quiet {
-    /// Notes that there is something to do.
+    /// Records that there is work.
     pub(crate) fn touch(&self) {
-        // Ordered against `asleep`: either the group is seen asleep after this, or the activity by who puts it to sleep.
+        // Ordered against `asleep`: either the caller then sees the group asleep, or the task that puts it to sleep
+        // sees the activity.
         self.activity.fetch_add(1, Ordering::SeqCst);
     }
 
@@ -66,7 +67,7 @@ impl Quiet {
         matches!(*self.phase.lock(), Phase::Leading { .. } | Phase::Following { .. })
     }
 
-    /// Returns once the group is not quiet. For one task alone.
+    /// Returns once the group is not quiet. Only one task may wait.
     pub(crate) async fn is_over(&self) {
         while self.is_quiet() {
             self.awake.notified().await;

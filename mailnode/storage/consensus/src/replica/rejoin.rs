@@ -28,7 +28,7 @@ use crate::node_core::Core;
 use crate::replica::group::Group;
 use crate::transport::handshake::Handshake;
 
-/// Between two rounds of questions.
+/// The interval between rounds of Hello.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Asks until it is known which leaders the replica may follow.
@@ -51,10 +51,10 @@ pub(crate) async fn learn_lowest_term(core: Arc<Core>, handshake: Arc<Handshake>
     }
 }
 
-/// The term below which `me`, who has forgotten everything, must follow no leader; none when too few have answered.
+/// The lowest term whose leader the empty replica on `me` may follow; `None` if too few nodes have responded.
 ///
-/// Who has lost its memory as well does not count, but while the group is being founded: then nobody has a memory, and
-/// nothing that could be lost.
+/// Other replicas that have lost their state do not count, except while the group is being founded: then no replica has
+/// state that could be lost.
 fn lowest_term(me: NodeId, reported: &BTreeMap<NodeId, Standing>) -> Option<u64> {
     let remembering = || reported.iter().filter(|(_, standing)| standing.proven);
     let best = remembering().map(|(_, standing)| standing).max_by_key(|one| (one.committed, one.term))?;

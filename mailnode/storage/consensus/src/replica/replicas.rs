@@ -24,9 +24,9 @@ use crate::transport::handshake::Handshake;
 use crate::transport::network::Factory;
 use crate::types::Vote;
 
-/// Groups started at once: each may have log to apply again.
+/// The most groups that start concurrently; each may have log to replay.
 const STARTS_AT_ONCE: usize = 8;
-/// How long the leader of a group may take to say who its members are.
+/// How long the leader of a group may take to report its members.
 const MEMBERS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Starts, creates and removes the replicas of this node.
@@ -105,7 +105,7 @@ impl Replicas {
         });
         let adapter = opening.await.map_err(|error| failed(error.to_string()))??;
         let applied = adapter.progress();
-        // The log is purged only up to what the state machine has safe.
+        // The log is purged only up to the state machine's last checkpoint.
         let here = applied.borrow().last;
         if here < purged {
             let (applied, purged) = (here.map_or(0, |id| id.index), purged.map_or(0, |id| id.index));
@@ -124,13 +124,13 @@ impl Replicas {
         if !log.is_proven() || self.core.availability.is_leaving() {
             raft.runtime_config().elect(false);
         }
-        // As long as nothing was ever changed, everything is where it was founded.
+        // While the topology has never changed, the founding placement applies.
         let original = self.core.topology().is_original();
         let preferred = self.core.founding.get(&id).filter(|_| original).map(|placed| placed.voters[0]);
         Ok(Arc::new(Group::new(id, raft, log, preferred, self.core.stop.child_token(), applied, read_quorum)))
     }
 
-    /// What one group's log may keep in memory: as much as if the groups were spread evenly.
+    /// The cache limit of one group's log, assuming that the groups are spread evenly.
     fn cache_share(&self) -> u64 {
         let nodes = self.core.founding[&GroupId(0)].members().len().max(1) as u64;
         let replicas = u64::from(self.core.config.partitions) * self.core.config.replicas as u64;
@@ -154,20 +154,20 @@ impl Replicas {
         })
     }
 
-    /// Makes an empty replica, unless there is one. `generation` is that of the topology which the caller follows.
+    /// Creates an empty replica, unless there is one. `generation` is that of the topology which the caller follows.
     pub(crate) async fn prepare(self: &Arc<Self>, id: GroupId, generation: u64) -> Result<(), String> {
         let node = self.clone();
         self.run_to_completion(async move { node.create_replica(id, generation).await }).await
     }
 
-    /// Removes a replica whose group has gone elsewhere. The group's leader is asked for the members first: a replica
-    /// that still counts is never removed.
+    /// Removes a replica whose group has moved away. The group's leader is asked for the members first: a replica that
+    /// is still a member is never removed.
     pub(crate) async fn forget(self: &Arc<Self>, id: GroupId, generation: u64) -> Result<(), String> {
         let node = self.clone();
         self.run_to_completion(async move { node.remove_replica(id, generation).await }).await
     }
 
-    /// Runs to its end what must not stop half way, also when the caller does not wait any more.
+    /// Runs work that must not stop halfway in its own task, so that it finishes even if the caller is cancelled.
     async fn run_to_completion(
         &self,
         work: impl Future<Output = Result<(), String>> + Send + 'static,
@@ -185,7 +185,7 @@ impl Replicas {
             return Ok(());
         }
         self.remove_state(id).await.map_err(|error| error.to_string())?;
-        // With its last vote, which an earlier replica may have given.
+        // Keep the last vote of an earlier replica on this node.
         let contents = match self.forgotten.lock().get(&id) {
             Some(vote) => Contents::forgotten(*vote),
             None => Contents::default(),
@@ -218,12 +218,12 @@ impl Replicas {
         if let Err(error) = group.raft.shutdown().await {
             tracing::warn!(group = id.0, %error, "a group did not shut down cleanly");
         }
-        // The engine does not wait for what it has given to the state machine to apply, which still reads the log.
+        // The engine does not wait for batches that are still being applied, and those read the log.
         let mut applied = group.applied.clone();
         while applied.changed().await.is_ok() {}
-        // Waiters give up, and whoever asks again finds that there is no replica here.
+        // Wake the waiters; their retry finds that there is no replica here.
         group.leader.send_replace(Leader::default());
-        // The log goes first: should the node end in between, the state is removed when it starts.
+        // The log goes first: if the process ends in between, the next start removes the state.
         let vote = group.log.forget().await;
         self.forgotten.lock().insert(id, vote);
         if let Err(error) = self.remove_state(id).await {
@@ -246,7 +246,7 @@ impl Replicas {
         let metrics = group.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let stored = &metrics.membership_config;
-        // What is not committed may still be taken back.
+        // An uncommitted membership may still be reverted.
         if stored.log_id().as_ref().is_none_or(|id| id.index > confirmed) {
             return Err("the membership is being changed".into());
         }

@@ -39,19 +39,19 @@ pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (1 << 20);
 /// First and longest pause before the next attempt. The pause ends early when the group has a new leader.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
-/// How often a node with a replica asks others than the leader that it knows of, when that one does not answer.
+/// Every this many attempts, a node with a replica tries another node instead of the leader that it knows.
 const ASK_OTHERS_INTERVAL: usize = 4;
 /// Longest wait for one answer from another node: a node that hangs must not use up the whole time. A repeated
 /// command is harmless. The [`transfer_time`] of the command is added.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a command or a query has no answer.
+/// Why a command or a query failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Not done in time. A command may have been applied, or may still be.
+    /// The deadline passed. A command may have been applied, or may still be.
     #[error("the request timed out; it may still take effect")]
     TimedOut,
-    /// Too much is waiting already. Nothing was tried.
+    /// Too many command bytes are already waiting. Nothing was tried.
     #[error("too many commands are waiting")]
     Overloaded,
     /// There is no group of this number.
@@ -60,7 +60,7 @@ pub enum ProposeError {
     /// The command is longer than [`MAX_COMMAND_BYTES`]. Nothing was tried.
     #[error("the command is too large")]
     TooLarge,
-    /// This node has no replica of the group, and was asked for what only one can answer.
+    /// The request needs a local replica, and this node has none of the group.
     #[error("this node has no replica of the group")]
     NoReplica,
     /// This node is being stopped. A command's outcome may be unknown.
@@ -71,7 +71,7 @@ pub enum ProposeError {
 /// How one attempt ended.
 pub(crate) enum Attempt<T> {
     Done(T),
-    /// Another node leads, perhaps this one.
+    /// The node that was asked is not the leader; the value is the leader that it knows, if any.
     NotLeader(Option<NodeId>),
     Failed(String),
 }
@@ -157,7 +157,7 @@ impl Proposer {
         }
         let started = Instant::now();
         let deadline = started + within;
-        // A command as large as all the room there is goes alone.
+        // A command larger than the whole budget takes all of it, and runs alone.
         let permits =
             u32::try_from(command.len().clamp(1, self.core.config.proposal_bytes)).unwrap_or(u32::MAX);
         let room = timeout_at(deadline, self.proposal_permits.acquire_many(permits)).await;
@@ -272,8 +272,8 @@ impl Proposer {
                 return Err(ProposeError::Stopping);
             }
             let known = hint.take().or_else(|| self.leader_of(group));
-            // Without any idea whom to ask, a node without a replica asks all in turn. So does one with a replica from
-            // time to time: its group may have gone elsewhere without it.
+            // A node without a replica that knows no leader tries all nodes in turn. A node with a replica does so
+            // occasionally, because its group may have moved without it.
             let ask_others = match self.core.group(group) {
                 Some(_) => tried % ASK_OTHERS_INTERVAL == ASK_OTHERS_INTERVAL - 1,
                 None => known.is_none(),
@@ -329,7 +329,7 @@ impl Proposer {
         others.get(turn.checked_rem(others.len())?).copied()
     }
 
-    /// Brings this node's own replica up to what was acknowledged before the call.
+    /// Waits until this node's replica has applied everything that was acknowledged before the call.
     pub(crate) fn catch_up(
         &self,
         group: GroupId,
@@ -414,7 +414,7 @@ impl Proposer {
         let within = deadline.saturating_duration_since(Instant::now());
         match self.core.group(group) {
             Some(held) if leader == self.core.config.node => self.query_here(&held, query, within).await,
-            // A replica that is being filled may need long to have what is asked for.
+            // A replica that is still being filled may take long to reach the read index.
             Some(held) if !held.is_joining() => match self.ask_read_index(group, leader, within).await {
                 Attempt::Done(index) => self.query_at(&held, query, index).await,
                 Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
@@ -435,7 +435,7 @@ impl Proposer {
             return Attempt::Failed(READ_ONLY.into());
         }
         if group.level() < self.core.config.levels.min {
-            // The first thing that happens to a group which is founded by a version that knows no lower level.
+            // A version that supports no lower level raises a new group before it does anything else with it.
             return Attempt::Failed(
                 "the group has not been raised to a format level that this node supports yet".into(),
             );
@@ -444,7 +444,7 @@ impl Proposer {
         match timeout(within, group.raft.client_write(Command::Normal(command))).await {
             Ok(Ok(response)) => Attempt::Done(response.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => not_leader(forward),
-            // Cut off by a new leader's log. If another replica kept it, it may still be committed: the command's id
+            // Truncated by a new leader's log. If another replica kept it, it may still be committed: the command's id
             // makes the next attempt harmless.
             Ok(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(forward)))) => not_leader(forward),
             Ok(Err(error)) => Attempt::Failed(error.to_string()),
@@ -611,7 +611,7 @@ impl Proposer {
         }
     }
 
-    /// Runs a call to the leader, and gives it up when this node's own replica learns of another leader: the old one
+    /// Runs a call to the leader, and abandons it when this node's own replica learns of another leader: the old one
     /// may be cut off and never answer.
     async fn while_leading<T>(
         &self,

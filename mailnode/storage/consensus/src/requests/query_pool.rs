@@ -1,8 +1,8 @@
 //! The threads that run the state machine's queries.
 //!
-//! The allocator keeps a few megabytes for each thread that has read a large body. Limiting the queries in progress does
-//! not limit the threads of the runtime's shared pool: on a busy machine, the next query arrives before the last one's
-//! thread counts as idle, and starts another.
+//! The allocator keeps a few megabytes for each thread that has read a large body. Limiting the queries in progress
+//! does not limit the threads of the runtime's shared pool: on a busy machine, the next query arrives before the last
+//! one's thread counts as idle, and starts another.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -6,14 +6,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// What was not used within this time is not saved up.
+/// Unused capacity accumulates for at most this long.
 const BURST: Duration = Duration::from_millis(100);
 
-/// Gives turns to bytes so that no more pass than the rate allows.
+/// Schedules bytes so that they do not exceed the rate.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
     bytes_per_second: AtomicU64,
-    /// When all bytes that were given a turn have passed.
+    /// When all scheduled bytes will have been sent.
     busy_until: Mutex<Instant>,
 }
 
@@ -25,12 +25,12 @@ impl RateLimiter {
         }
     }
 
-    /// Changes the rate for the turns that are given from now on.
+    /// Changes the rate for bytes that are scheduled from now on.
     pub(crate) fn set_rate(&self, bytes_per_second: u64) {
         self.bytes_per_second.store(bytes_per_second.max(1), Relaxed);
     }
 
-    /// When so many bytes may pass. Turns are in the order of the calls.
+    /// Schedules this many bytes, in the order of the calls, and returns when they may be sent.
     pub(crate) fn turn(&self, bytes: usize) -> Instant {
         let mut busy_until = self.busy_until.lock();
         let now = Instant::now();
@@ -50,7 +50,7 @@ mod tests {
         let limiter = RateLimiter::new(10 << 20);
         let begun = Instant::now();
         let last = (0..48).map(|_| limiter.turn(64 << 10)).last().expect("there were turns");
-        // 3 MiB but for the last turn's, less what may have been saved up.
+        // 3 MiB minus the last call's bytes, less the burst allowance.
         let needed = Duration::from_secs_f64(47.0 * 64.0 / 10_240.0) - BURST;
         assert!(last >= begun + needed, "the last turn comes {:?} after the first", last - begun);
         assert!(last <= Instant::now() + needed + BURST);

@@ -22,25 +22,25 @@ use crate::runtime::offload;
 use crate::snapshots::snapshot_slot::{Part, Slot, discard};
 use crate::transport::wire::{self, FORMAT, SnapshotHead};
 
-/// A stream on which no chunk has come for so long is given up.
+/// A stream on which no chunk has come for this long is abandoned.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long what a broken stream has brought is kept; longer than a sender tries to go on.
+/// How long the chunks of a broken stream are kept; longer than a sender tries to resume.
 const PARTIAL_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where the answers to a stream go.
+/// The channel for a stream's replies.
 pub(crate) type Replies = mpsc::Sender<Result<SnapshotReply, Status>>;
 
-/// Why a part does not grow any more for now.
-enum Cut {
+/// Why a stream stopped delivering chunks.
+enum Interruption {
     Superseded,
     Stream(Status),
 }
 
-impl Cut {
+impl Interruption {
     fn status(self) -> Status {
         match self {
-            Cut::Superseded => Status::unavailable("superseded by another snapshot stream"),
-            Cut::Stream(status) => status,
+            Interruption::Superseded => Status::unavailable("superseded by another snapshot stream"),
+            Interruption::Stream(status) => status,
         }
     }
 }
@@ -48,18 +48,18 @@ impl Cut {
 /// A stream, after its first message.
 pub(crate) struct Stream {
     pub(crate) head: SnapshotHead,
-    /// Of which snapshot.
+    /// The id of the snapshot.
     pub(crate) snapshot: u64,
     pub(crate) chunks: Streaming<SnapshotChunk>,
     pub(crate) replies: Replies,
 }
 
 impl Stream {
-    /// Takes the stream to its end, and tells the sender how far it has come.
+    /// Receives the whole stream, and reports progress to the sender.
     pub(crate) async fn receive(mut self, core: Arc<Core>, group: Arc<Group>) {
         if let Err(status) = self.take(&core, &group).await {
             tracing::debug!(group = group.id.0, %status, "snapshot stream failed");
-            // The sender has gone if this fails, and nobody waits for the answer.
+            // This fails only if the peer has disconnected, and then it needs no reply.
             let _ = self.replies.send(Err(status)).await;
         }
     }
@@ -70,7 +70,7 @@ impl Stream {
         let mut part = match std::mem::take(&mut *slot) {
             Slot::Installed(snapshot, answer) if snapshot == self.snapshot => {
                 *slot = Slot::Installed(snapshot, answer.clone());
-                return self.reply(What::Installed(answer), &superseded).await.map_err(Cut::status);
+                return self.reply(What::Installed(answer), &superseded).await.map_err(Interruption::status);
             }
             Slot::Part(part) if part.snapshot == self.snapshot => part,
             other => {
@@ -80,18 +80,18 @@ impl Stream {
                 Part { snapshot: self.snapshot, taken: 0, writer }
             }
         };
-        let cut = loop {
-            if let Err(cut) = self.reply(What::Taken(part.taken), &superseded).await {
-                break cut;
+        let interruption = loop {
+            if let Err(interruption) = self.reply(What::Taken(part.taken), &superseded).await {
+                break interruption;
             }
             let data = match self.next(part.taken, &superseded).await {
                 Ok(data) => data,
-                Err(cut) => break cut,
+                Err(interruption) => break interruption,
             };
             if data.is_empty() {
                 let answer = install(group, &self.head, part.writer).await?;
                 *slot = Slot::Installed(self.snapshot, answer.clone());
-                return self.reply(What::Installed(answer), &superseded).await.map_err(Cut::status);
+                return self.reply(What::Installed(answer), &superseded).await.map_err(Interruption::status);
             }
             let mut writer = part.writer;
             let written = offload(move || writer.write(data).map(|()| writer)).await;
@@ -106,34 +106,44 @@ impl Stream {
             tokio::time::sleep(PARTIAL_SNAPSHOT_TIMEOUT).await;
             waits.incoming.forget(snapshot, taken).await;
         });
-        Err(cut.status())
+        Err(interruption.status())
     }
 
     /// The next chunk's data; empty at the end of the snapshot.
-    async fn next(&mut self, number: u64, superseded: &CancellationToken) -> Result<bytes::Bytes, Cut> {
+    async fn next(
+        &mut self,
+        number: u64,
+        superseded: &CancellationToken,
+    ) -> Result<bytes::Bytes, Interruption> {
         let chunk = tokio::select! {
             biased;
-            () = superseded.cancelled() => return Err(Cut::Superseded),
+            () = superseded.cancelled() => return Err(Interruption::Superseded),
             chunk = timeout(STALL_TIMEOUT, self.chunks.message()) => chunk,
         };
         match chunk {
             Ok(Ok(Some(chunk))) if chunk.snapshot == self.snapshot && chunk.number == number => {
                 Ok(chunk.data)
             }
-            Ok(Ok(Some(_))) => Err(Cut::Stream(Status::invalid_argument("snapshot chunk out of order"))),
-            Ok(Ok(None)) => Err(Cut::Stream(Status::unavailable("the snapshot transfer was interrupted"))),
-            Ok(Err(status)) => Err(Cut::Stream(status)),
-            Err(_) => Err(Cut::Stream(Status::unavailable(format!("no chunk for {STALL_TIMEOUT:?}")))),
+            Ok(Ok(Some(_))) => {
+                Err(Interruption::Stream(Status::invalid_argument("snapshot chunk out of order")))
+            }
+            Ok(Ok(None)) => {
+                Err(Interruption::Stream(Status::unavailable("the snapshot transfer was interrupted")))
+            }
+            Ok(Err(status)) => Err(Interruption::Stream(status)),
+            Err(_) => {
+                Err(Interruption::Stream(Status::unavailable(format!("no chunk for {STALL_TIMEOUT:?}"))))
+            }
         }
     }
 
-    async fn reply(&self, what: What, superseded: &CancellationToken) -> Result<(), Cut> {
+    async fn reply(&self, what: What, superseded: &CancellationToken) -> Result<(), Interruption> {
         let reply = SnapshotReply { what: Some(what) };
         tokio::select! {
             biased;
-            () = superseded.cancelled() => Err(Cut::Superseded),
+            () = superseded.cancelled() => Err(Interruption::Superseded),
             sent = self.replies.send(Ok(reply)) => {
-                sent.map_err(|_| Cut::Stream(Status::unavailable("the sender has disconnected")))
+                sent.map_err(|_| Interruption::Stream(Status::unavailable("the sender has disconnected")))
             }
         }
     }
@@ -143,7 +153,7 @@ fn failed(error: impl std::fmt::Display) -> Status {
     Status::failed_precondition(error.to_string())
 }
 
-/// Has the engine put the state in force.
+/// Passes the received snapshot to the engine, which installs it.
 async fn install(
     group: &Group,
     head: &SnapshotHead,

@@ -40,36 +40,37 @@ const WINDOW_BYTES: usize = 4 << 20;
 const QUEUED_CHUNKS: usize = 2;
 /// How long opening the stream may take, the connection included.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// A stream on which nothing was acknowledged for so long is given up.
+/// A stream on which nothing was acknowledged for this long is abandoned.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// After a break a snapshot is held ready for so long; it takes the place of others meanwhile.
+/// How long a sender tries to resume after a break. Meanwhile the snapshot keeps its concurrency permit.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause before the stream is opened again.
 const RESUME_PAUSE: Duration = Duration::from_millis(200);
 
-/// Why a stream ended without an answer.
-enum Ended {
-    /// The connection broke; another one may go on.
+/// Why a stream ended before the snapshot was installed.
+enum StreamError {
+    /// The connection broke; a new one may resume the transfer.
     Broken(String),
-    /// There is no point in going on with this snapshot.
-    Over(String),
+    /// This snapshot cannot be completed.
+    Fatal(String),
 }
 
-impl Ended {
-    fn by(status: &Status) -> Ended {
+impl StreamError {
+    fn by(status: &Status) -> StreamError {
         let reason = status_text(status);
         match status.code() {
-            Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Internal => Ended::Broken(reason),
-            _ => Ended::Over(reason),
+            Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Internal => {
+                StreamError::Broken(reason)
+            }
+            _ => StreamError::Fatal(reason),
         }
     }
 }
 
-/// Sends the group's state to the peer and returns what it answered once it has installed it. The error says in words
-/// why it did not come to that.
+/// Sends the group's state to the peer, and returns the peer's response to installing it, or why that failed.
 ///
-/// The state is read when its turn comes. The engine goes on with the log after `asked`, where the state was when it asked
-/// for this: so that much log is kept.
+/// The state is read once a concurrency permit is free. `asked` is the applied index at the time of the engine's
+/// request. The engine continues with the log after it, so that log is retained.
 pub(crate) async fn send(
     links: &Links,
     link: &Link,
@@ -95,8 +96,8 @@ pub(crate) async fn send(
                 tracing::info!(group = group.0, to, bytes = outgoing.sent_bytes, "sent a snapshot");
                 return wire::decode(answer.format, &answer.payload).map_err(|error| error.to_string());
             }
-            Err(Ended::Over(reason)) => return Err(reason),
-            Err(Ended::Broken(reason)) => reason,
+            Err(StreamError::Fatal(reason)) => return Err(reason),
+            Err(StreamError::Broken(reason)) => reason,
         };
         links.counters.peer_failed();
         if outgoing.acknowledged > before {
@@ -111,7 +112,7 @@ pub(crate) async fn send(
     }
 }
 
-/// A chunk in memory; counted as long as it is.
+/// A chunk in memory, counted in the metrics until it is dropped.
 struct Chunk {
     /// Empty in the last one.
     data: Bytes,
@@ -137,17 +138,17 @@ struct Outgoing {
     group: GroupId,
     head: Bytes,
     counters: Arc<Counters>,
-    /// Until there is a receiver to take the chunks.
-    reading: Option<Reading>,
-    /// The chunks to come.
+    /// Held until the receiver is ready for chunks.
+    reading: Option<ChunkReader>,
+    /// The chunks that have been read ahead.
     chunks: mpsc::Receiver<Result<Chunk, String>>,
-    /// Whether the last one has come.
+    /// Whether the last chunk has been read.
     whole: bool,
-    /// Those not acknowledged; the first has the number `acknowledged`.
+    /// The unacknowledged chunks; the first has the number `acknowledged`.
     pending: VecDeque<Chunk>,
     pending_bytes: usize,
     acknowledged: u64,
-    /// All connections together.
+    /// The total over all connections.
     sent_bytes: u64,
 }
 
@@ -168,7 +169,7 @@ impl Outgoing {
             head: SnapshotHead { vote, meta: applied.meta(), level: applied.level, layout: applied.layout }
                 .encode(),
             counters: links.counters.clone(),
-            reading: Some(Reading {
+            reading: Some(ChunkReader {
                 group,
                 reader,
                 chunks: sender,
@@ -188,12 +189,12 @@ impl Outgoing {
         SnapshotChunk { group: self.group.0, format: FORMAT, meta, data, snapshot: self.id, number }
     }
 
-    /// Goes on over a new connection until the receiver has installed all.
+    /// Sends over a new connection until the receiver has installed the snapshot.
     async fn stream(
         &mut self,
         link: &Link,
         rate_limiter: &RateLimiter,
-    ) -> Result<quorumail_proto::peer::GroupReply, Ended> {
+    ) -> Result<quorumail_proto::peer::GroupReply, StreamError> {
         let (frames, queue) = mpsc::channel(QUEUED_CHUNKS);
         let opening = self.frame(0, self.head.clone(), Bytes::new());
         frames.try_send(opening).expect("the queue is empty");
@@ -201,13 +202,15 @@ impl Outgoing {
         match next_reply(&mut replies, STALL_TIMEOUT).await? {
             What::Installed(answer) => return Ok(answer),
             What::Taken(taken) if taken < self.acknowledged => {
-                return Err(Ended::Over("the receiver has lost the chunks that it acknowledged".into()));
+                return Err(StreamError::Fatal(
+                    "the receiver has lost the chunks that it acknowledged".into(),
+                ));
             }
             What::Taken(taken) => {
                 self.acknowledge(taken)?;
                 let (group, to) = (self.group.0, link.peer.id);
                 if let Some(reading) = self.reading.take() {
-                    // Ends with the other end of the channel.
+                    // The task ends when the channel's receiver is dropped.
                     tokio::spawn(reading.run());
                     tracing::info!(group, to, "sending a snapshot");
                 } else if taken > 0 {
@@ -226,7 +229,7 @@ impl Outgoing {
                 frames.reserve().await
             };
             let reads = !sends && !self.whole && self.pending_bytes < WINDOW_BYTES;
-            // While the receiver installs, which may take long, the connection's own pings tell whether it is there.
+            // Installing may take long. Meanwhile the connection's pings detect a lost receiver.
             let installs = !sends && self.whole;
             tokio::select! {
                 biased;
@@ -238,13 +241,13 @@ impl Outgoing {
                     }
                 },
                 room = room, if sends => {
-                    let room = room.map_err(|_| Ended::Broken("the transport closed the stream".into()))?;
+                    let room = room.map_err(|_| StreamError::Broken("the transport closed the stream".into()))?;
                     room.send(self.next_frame(sent));
                     (sent, turn, heard) = (sent + 1, None, Instant::now());
                 }
                 chunk = self.chunks.recv(), if reads => self.take(chunk)?,
                 () = sleep_until(heard + STALL_TIMEOUT), if sent > 0 && !installs => {
-                    return Err(Ended::Broken(format!("nothing was acknowledged for {STALL_TIMEOUT:?}")));
+                    return Err(StreamError::Broken(format!("nothing was acknowledged for {STALL_TIMEOUT:?}")));
                 }
             }
         }
@@ -257,10 +260,10 @@ impl Outgoing {
         self.frame(self.acknowledged + pending as u64, Bytes::new(), data)
     }
 
-    fn take(&mut self, chunk: Option<Result<Chunk, String>>) -> Result<(), Ended> {
+    fn take(&mut self, chunk: Option<Result<Chunk, String>>) -> Result<(), StreamError> {
         let chunk = match chunk {
-            Some(chunk) => chunk.map_err(Ended::Over)?,
-            None => return Err(Ended::Over("failed to read the snapshot completely".into())),
+            Some(chunk) => chunk.map_err(StreamError::Fatal)?,
+            None => return Err(StreamError::Fatal("failed to read the snapshot completely".into())),
         };
         self.whole = chunk.data.is_empty();
         self.pending_bytes += chunk.data.len();
@@ -268,47 +271,54 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Lets go of what the receiver has; answers how many chunks that are.
-    fn acknowledge(&mut self, taken: u64) -> Result<usize, Ended> {
-        let news = taken.checked_sub(self.acknowledged).and_then(|news| usize::try_from(news).ok());
-        let news = news.filter(|news| *news <= self.pending.len());
-        let news =
-            news.ok_or_else(|| Ended::Over("the receiver acknowledged chunks that were not sent".into()))?;
-        let gone: usize = self.pending.drain(..news).map(|chunk| chunk.data.len()).sum();
+    /// Drops the chunks that the receiver has acknowledged, and returns their number.
+    fn acknowledge(&mut self, taken: u64) -> Result<usize, StreamError> {
+        let newly_acknowledged = taken
+            .checked_sub(self.acknowledged)
+            .and_then(|newly_acknowledged| usize::try_from(newly_acknowledged).ok());
+        let newly_acknowledged =
+            newly_acknowledged.filter(|newly_acknowledged| *newly_acknowledged <= self.pending.len());
+        let newly_acknowledged = newly_acknowledged.ok_or_else(|| {
+            StreamError::Fatal("the receiver acknowledged chunks that were not sent".into())
+        })?;
+        let gone: usize = self.pending.drain(..newly_acknowledged).map(|chunk| chunk.data.len()).sum();
         self.pending_bytes -= gone;
         self.acknowledged = taken;
-        Ok(news)
+        Ok(newly_acknowledged)
     }
 }
 
-/// Opens a stream over a connection of its own: chunks stand in nobody's way, and no one in theirs.
-async fn open(link: &Link, queue: mpsc::Receiver<SnapshotChunk>) -> Result<Streaming<SnapshotReply>, Ended> {
-    let mut client = link.fresh_client().map_err(Ended::Broken)?;
+/// Opens a stream on a dedicated connection, so that chunks and other traffic do not delay each other.
+async fn open(
+    link: &Link,
+    queue: mpsc::Receiver<SnapshotChunk>,
+) -> Result<Streaming<SnapshotReply>, StreamError> {
+    let mut client = link.fresh_client().map_err(StreamError::Broken)?;
     match timeout(OPEN_TIMEOUT, client.install_snapshot(ReceiverStream::new(queue))).await {
         Ok(Ok(replies)) => Ok(replies.into_inner()),
-        Ok(Err(status)) => Err(Ended::by(&status)),
-        Err(_) => Err(Ended::Broken(format!("failed to open a stream within {OPEN_TIMEOUT:?}"))),
+        Ok(Err(status)) => Err(StreamError::by(&status)),
+        Err(_) => Err(StreamError::Broken(format!("failed to open a stream within {OPEN_TIMEOUT:?}"))),
     }
 }
 
-async fn next_reply(replies: &mut Streaming<SnapshotReply>, within: Duration) -> Result<What, Ended> {
+async fn next_reply(replies: &mut Streaming<SnapshotReply>, within: Duration) -> Result<What, StreamError> {
     match timeout(within, replies.message()).await {
         Ok(reply) => what(reply),
-        Err(_) => Err(Ended::Broken(format!("no response within {within:?}"))),
+        Err(_) => Err(StreamError::Broken(format!("no response within {within:?}"))),
     }
 }
 
-fn what(reply: Result<Option<SnapshotReply>, Status>) -> Result<What, Ended> {
+fn what(reply: Result<Option<SnapshotReply>, Status>) -> Result<What, StreamError> {
     match reply {
         Ok(Some(SnapshotReply { what: Some(what) })) => Ok(what),
-        Ok(Some(SnapshotReply { what: None })) => Err(Ended::Over("unknown response type".into())),
-        Ok(None) => Err(Ended::Broken("the receiver closed the stream".into())),
-        Err(status) => Err(Ended::by(&status)),
+        Ok(Some(SnapshotReply { what: None })) => Err(StreamError::Fatal("unknown response type".into())),
+        Ok(None) => Err(StreamError::Broken("the receiver closed the stream".into())),
+        Err(status) => Err(StreamError::by(&status)),
     }
 }
 
-/// What reads the chunks, one ahead of who takes them.
-struct Reading {
+/// Reads the chunks, one ahead of the sender.
+struct ChunkReader {
     group: GroupId,
     reader: Box<dyn SnapshotReader>,
     chunks: mpsc::Sender<Result<Chunk, String>>,
@@ -316,11 +326,11 @@ struct Reading {
     unreadable: Arc<Unreadable>,
 }
 
-impl Reading {
-    /// Reads to the end, or until nobody takes chunks any more. An empty one ends them, so that a cut stream is not taken
-    /// for a whole snapshot.
+impl ChunkReader {
+    /// Reads to the end, or until the channel is closed. An empty chunk marks the end, so that a truncated stream is
+    /// not mistaken for a whole snapshot.
     async fn run(self) {
-        let Reading { group, mut reader, chunks, counters, unreadable } = self;
+        let ChunkReader { group, mut reader, chunks, counters, unreadable } = self;
         loop {
             let next = offload(move || reader.next_chunk().map(|chunk| (reader, chunk))).await;
             let next = next.map_err(|error| error.to_string()).and_then(|next| {
@@ -335,7 +345,7 @@ impl Reading {
                     data
                 }
                 Err(reason) => {
-                    // Nobody waits for it if this fails.
+                    // This fails only if the sender has already stopped.
                     let _ = chunks.send(Err(reason)).await;
                     return;
                 }

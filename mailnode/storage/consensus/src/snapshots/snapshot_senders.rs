@@ -15,22 +15,21 @@ use crate::machine::{GroupId, NodeId};
 use crate::runtime::random_number;
 use crate::snapshots::rate_limit::RateLimiter;
 
-/// How long the log behind a snapshot that has arrived is kept for a receiver that does not catch up.
+/// How long the log after a delivered snapshot is retained for a receiver that does not catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
-/// From where on the log of a group is kept for a receiver.
+/// The part of a group's log that is retained for one receiver.
 struct RetainedLog {
-    /// Of the sending that this is for: the one before may end only after the next has begun.
+    /// The id of the transfer: the previous one may end only after the next has begun.
     sending: u64,
     /// The last entry that the receiver is known to have once it has the snapshot.
     index: u64,
-    /// Since when the receiver has the snapshot.
+    /// When the snapshot was delivered.
     arrived: Option<Instant>,
 }
 
-/// What all snapshots share that a node sends.
 pub(crate) struct SnapshotSenders {
-    /// One for each that may be sent at once.
+    /// One permit for each concurrent snapshot.
     pub(crate) turns: Semaphore,
     /// All permits of `turns`, those in use included.
     at_once: AtomicUsize,
@@ -54,9 +53,9 @@ impl SnapshotSenders {
         self.rate_limiter.set_rate(bytes_per_second);
     }
 
-    /// Up to where the group's log is not needed by receivers of snapshots; none when none needs it. `has` tells up to
-    /// where the log of a node is known to be the group's, and `retention` how many entries are kept in any case: who lags by more
-    /// than those has not caught up.
+    /// The last index of the group's log that no snapshot receiver needs; `None` if there is no receiver. `has` returns
+    /// a node's matched index. `retention` is the number of entries that are always kept: a receiver that lags by more
+    /// has not caught up.
     pub(crate) fn not_needed(
         &self,
         group: GroupId,
@@ -83,7 +82,7 @@ impl Consensus {
     }
 }
 
-/// Keeps the log behind a snapshot for as long as it is sent, and for a while when it has arrived.
+/// Retains the log after a snapshot while it is sent, and for a while after its delivery.
 pub(crate) struct RetentionGuard<'a> {
     sending: &'a SnapshotSenders,
     of: (GroupId, NodeId),

@@ -9,17 +9,17 @@ use tonic::Status;
 use crate::machine::SnapshotWriter;
 use crate::runtime::offload;
 
-/// What a group has of a snapshot.
+/// The state of a group's incoming snapshot.
 #[derive(Default)]
 pub(crate) enum Slot {
     #[default]
     Nothing,
     Part(Part),
-    /// It has been installed; the answer that the sender may have missed.
+    /// It has been installed. Holds the response, which the sender may have missed.
     Installed(u64, GroupReply),
 }
 
-/// The chunks of a snapshot that have come.
+/// The chunks of a snapshot that have been received.
 pub(crate) struct Part {
     pub(crate) snapshot: u64,
     pub(crate) taken: u64,
@@ -32,7 +32,7 @@ struct Current {
     superseded: CancellationToken,
 }
 
-/// The snapshots that come in for one group: one at a time.
+/// The incoming snapshots of one group, received one at a time.
 #[derive(Default)]
 pub(crate) struct Incoming {
     current: Mutex<Option<Current>>,
@@ -41,7 +41,7 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    /// Takes the place of the stream before this one; the token is cancelled when another one takes this one's.
+    /// Supersedes the current stream. The returned token is cancelled when a later stream supersedes this one.
     pub(crate) fn begin(&self, term: u64) -> Result<CancellationToken, Status> {
         let mut current = self.current.lock();
         if let Some(current) = &*current {
@@ -55,7 +55,7 @@ impl Incoming {
         Ok(superseded)
     }
 
-    /// Lets go of a part that has not grown since.
+    /// Discards a partial snapshot if it has not grown since.
     pub(crate) async fn forget(&self, snapshot: u64, taken: u64) {
         let mut slot = self.slot.lock().await;
         if matches!(&*slot, Slot::Part(part) if part.snapshot == snapshot && part.taken == taken) {
@@ -64,7 +64,7 @@ impl Incoming {
     }
 }
 
-/// Removing what was written takes its time.
+/// Drops the slot on a blocking thread, because removing the written data takes time.
 pub(crate) async fn discard(slot: Slot) {
     if let Err(error) = offload(move || drop(slot)).await {
         tracing::warn!(%error, "failed to remove an abandoned snapshot");

@@ -15,9 +15,9 @@ use crate::replica::replicas::Replicas;
 use crate::runtime::offload;
 use crate::storage::log;
 
-/// Entries of a group that are kept beyond the retention for receivers of snapshots, at most; some 40 MB of memory.
+/// The most entries of a group that are kept beyond the retention for snapshot receivers; about 40 MB of memory.
 const MAX_RETAINED_FOR_RECEIVERS: u64 = 1_000_000;
-/// How long the engine may take to note how far the state machine is, before the purge is left to the next time.
+/// How long the engine may take to record the applied position. After that, the purge waits for the next checkpoint.
 const SNAPSHOT_MARK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The first entry of each log that an archiver still needs.
@@ -25,7 +25,7 @@ const SNAPSHOT_MARK_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Wanted(Mutex<BTreeMap<GroupId, u64>>);
 
 impl Wanted {
-    /// Returns none if no archiver needs the group's log.
+    /// Returns `None` if no archiver needs the group's log.
     fn from(&self, group: GroupId) -> Option<u64> {
         self.0.lock().get(&group).copied()
     }
@@ -58,7 +58,7 @@ impl Checkpointer {
         ticks.tick().await;
         loop {
             ticks.tick().await;
-            // What was applied before the checkpoint began is what the checkpoint covers for certain.
+            // The checkpoint is certain to cover only the entries that were applied before it began.
             let applied = |group: &Arc<Group>| {
                 let applied = group.applied.borrow().last.map(|id| id.index);
                 applied.map(|applied| (group.clone(), applied))
@@ -83,10 +83,11 @@ impl Checkpointer {
         }
     }
 
-    /// Moves the journal's floor up to the oldest segment that the log of a group needs, if it has moved at all. Before that
-    /// each group writes down what the records below add up to, those whose replica was removed here as well.
+    /// Raises the journal's floor to the oldest segment that any group's log needs. First each group, including those
+    /// whose replica was removed, writes a base record that summarises its records below the new floor.
     pub(crate) async fn move_floor(&self) {
-        // No replica is made or removed meanwhile: one that is in neither of the two maps below would lose its vote.
+        // No replica may be created or removed meanwhile: one that is in neither of the two maps below would lose its
+        // vote.
         let _turn = self.replicas.changing.lock().await;
         let newest = self.core.journal.last_of_log(0);
         let groups = self.core.groups();
@@ -95,7 +96,7 @@ impl Checkpointer {
         if floor <= self.core.journal.stats().floor {
             return;
         }
-        // All at once: they share a sync. Of replicas that were removed the last vote must be carried on as well.
+        // Written concurrently, so that they share a sync. The last votes of removed replicas must be carried over too.
         let removed: Vec<_> =
             self.replicas.forgotten.lock().iter().map(|(group, vote)| (*group, *vote)).collect();
         let removed =
@@ -127,7 +128,7 @@ impl Checkpointer {
         if !self.core.availability.is_read_only()
             && let Some(wanted) = self.wanted.from(group.id)
         {
-            // What lies beyond the larger bound goes, wanted or not.
+            // Entries beyond the larger bound are purged even if an archiver needs them.
             let most = self.core.config.wanted_log;
             let beyond =
                 group.log.purge_point(applied, most.entries, self.core.journal.last_of_log(most.bytes));
@@ -135,7 +136,7 @@ impl Checkpointer {
             let Some(before) = kept_from.checked_sub(1) else { return };
             upto = upto.min(before);
         }
-        // Space comes before speed: a receiver of a snapshot that is outrun for it gets another one.
+        // Disk space has priority: a snapshot receiver whose log is purged gets another snapshot.
         if !self.core.availability.is_read_only()
             && let Some(not_needed) = not_needed(&self.core, group)
         {
@@ -166,8 +167,8 @@ pub(crate) async fn purge_upto(group: &Group, upto: u64) {
     }
 }
 
-/// Up to where replicas that are filled by a snapshot from here do not need the log; none when there are none. Of another
-/// leader they would get another one.
+/// The last index that no receiver of a snapshot from this node needs; `None` if there are no receivers or this node is
+/// not the leader. Another leader would send them a new snapshot.
 fn not_needed(core: &Core, group: &Group) -> Option<u64> {
     let metrics = group.raft.metrics();
     let metrics = metrics.borrow_watched();

@@ -1,9 +1,9 @@
 //! The Raft log of one group, kept in the node's journal.
 //!
 //! In memory is an index (term and journal position of every entry that has not been purged) and the most recent
-//! entries themselves, so that replication and apply do not read the disk in the normal case. Everything else is in
-//! the journal. `append` answers at once: entries are readable from memory before they are on disk, and the engine is
-//! told by the journal's writer thread when they are.
+//! entries themselves, so that replication and apply do not read the disk in the normal case. Everything else is in the
+//! journal. `append` returns at once: entries are readable from memory before they are on disk, and the journal's
+//! writer thread notifies the engine once they are durable.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -38,20 +38,20 @@ const BACKLOG_PAUSE: Duration = Duration::from_millis(1);
 const CACHE_TIME: Duration = Duration::from_millis(500);
 
 tokio::task_local! {
-    /// Whether entries that this task was about to send to another replica had been purged. The engine purges nothing
-    /// that it is sending, but a sender that it has given up may read once more before it learns of that; to the engine
-    /// a read that fails is a disk that fails, and the end of the group on this node.
+    /// Whether the entries that this task was about to replicate had been purged. The engine purges nothing that it is
+    /// sending, but a sender that it has cancelled may read once more before it notices. The engine treats a failed
+    /// read as a disk failure, and would stop the group on this node.
     pub(crate) static PURGED: Cell<bool>;
 }
 
-/// Where an entry lies.
+/// The term and journal position of an entry.
 #[derive(Debug, Clone, Copy)]
 struct Slot {
     term: u64,
     position: Position,
 }
 
-/// What the journal told about a group when it was replayed, and what has been written since.
+/// A group's log state: replayed from the journal, and updated by later writes.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     vote: Option<Vote>,
@@ -70,13 +70,13 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// What is left of a replica that was removed. The vote stays: in its term the node votes for nobody else, also when
-    /// it gets a replica again.
+    /// The state of a removed replica. The vote stays, so that the node cannot vote twice in that term if it gets a
+    /// replica again.
     pub(crate) fn forgotten(vote: Option<Vote>) -> Contents {
         Contents { vote, forgotten: true, ..Contents::default() }
     }
 
-    /// Whether the replica was removed and none has been made since; then its last vote.
+    /// The last vote, if the replica was removed and none has been created since.
     pub(crate) fn is_forgotten(&self) -> Option<Option<Vote>> {
         self.forgotten.then_some(self.vote)
     }
@@ -135,7 +135,7 @@ impl Contents {
     fn purge(&mut self, upto: LogId) {
         while self.first <= upto.index {
             if self.slots.pop_front().is_none() {
-                // A snapshot was installed beyond the end of the log: it goes on after the snapshot.
+                // A snapshot was installed beyond the end of the log: the log continues after the snapshot.
                 self.first = upto.index + 1;
                 break;
             }
@@ -164,15 +164,15 @@ impl Contents {
         }
     }
 
-    /// Takes up a record met while the journal is replayed, from its head.
+    /// Replays a journal record, given its head.
     ///
-    /// The replay begins at the journal's floor. The first entries met there may have been purged since, and what came
-    /// before them is not met at all; so a log that is empty takes any entry as its first, and [`Contents::is_whole`]
-    /// tells in the end whether it goes on where it was purged.
+    /// The replay starts at the journal's floor. The first entries there may have been purged since, and earlier ones
+    /// are not replayed at all. So an empty log accepts any entry as its first, and [`Contents::is_whole`] checks at
+    /// the end that the log continues from its purge point.
     pub(crate) fn replay(&mut self, position: Position, head: &[u8]) -> Result<(), record::DecodeError> {
         self.oldest.get_or_insert(position.segment);
         let decoded = record::decode(head)?;
-        // Whatever is written after a removal is of a replica that was made anew.
+        // A record after a removal belongs to a recreated replica.
         self.forgotten = false;
         match decoded {
             Decoded::Entry(id) => {
@@ -222,12 +222,12 @@ impl Contents {
         self.purged
     }
 
-    /// Whether the log that was replayed goes on where it was purged.
+    /// Whether the replayed log continues from its purge point.
     pub(crate) fn is_whole(&self) -> bool {
         self.slots.is_empty() || self.first == self.purged.map_or(0, |purged| purged.index + 1)
     }
 
-    /// The oldest segment of the journal in which a record of the group was met when it was replayed.
+    /// The oldest journal segment in which the replay found a record of the group.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
         self.oldest
     }
@@ -243,7 +243,7 @@ impl Contents {
     }
 }
 
-/// What an entry costs in the cache: its command and about what the structures around it take.
+/// An entry's size in the cache: its command plus an estimate of the overhead.
 fn cached_size(entry: &Entry) -> u64 {
     command_bytes(entry) as u64 + 128
 }
@@ -255,7 +255,8 @@ struct Shared {
     contents: Mutex<Contents>,
     /// Log index after the last entry known to be on disk.
     durable: tokio::sync::watch::Sender<u64>,
-    /// Counts truncations, so that the completion of an append that was cut off since is not taken for another's.
+    /// Counts truncations, so that the completion of an append that has since been truncated is not credited to
+    /// another.
     truncations: AtomicU64,
     disk_reads: AtomicU64,
 }
@@ -264,8 +265,8 @@ struct Shared {
 #[derive(Clone)]
 pub(crate) struct GroupLog(Arc<Shared>);
 
-/// An entry to hand out: at hand, or to be read.
-enum Found {
+/// An entry in the cache, or its position on disk.
+enum EntrySource {
     Cached(Entry),
     OnDisk(LogId, Position),
 }
@@ -302,23 +303,23 @@ impl GroupLog {
         self.0.contents.lock().last().is_some()
     }
 
-    /// Whether this replica may vote: it knows all that had been committed with its help before it lost its disk.
+    /// Whether this replica may vote: it has every entry that was committed with its help before it lost its disk.
     pub(crate) fn is_proven(&self) -> bool {
         self.0.contents.lock().proven
     }
 
-    /// The highest term that this replica has promised anything in.
+    /// The term of this replica's latest vote.
     pub(crate) fn term(&self) -> u64 {
         self.0.contents.lock().vote.map_or(0, |vote| vote.leader_id.term)
     }
 
-    /// Remembers on disk that this replica may vote.
+    /// Records durably that this replica may vote.
     pub(crate) async fn prove(&self) {
         let on_disk = {
             let _contents = self.0.contents.lock();
             self.append_now(record::encode_proven()).1
         };
-        // As in save_vote.
+        // See `save_vote` for why the error is ignored.
         let _ = on_disk.await;
         self.0.contents.lock().proven = true;
     }
@@ -328,13 +329,13 @@ impl GroupLog {
         self.0.contents.lock().first
     }
 
-    /// The segment of the journal that holds the oldest entry; none when there are no entries.
+    /// The segment of the journal that holds the oldest entry; `None` if there are no entries.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
         self.0.contents.lock().slots.front().map(|slot| slot.position.segment)
     }
 
-    /// Writes down what all marks so far add up to, so that they are not needed any more. Answers, once that is on disk,
-    /// the oldest segment of the journal that the log still needs; none when the journal was closed meanwhile.
+    /// Writes a base record that replaces all earlier marks. Once it is durable, returns the oldest journal segment
+    /// that the log still needs; `None` if the journal was closed meanwhile.
     pub(crate) async fn write_base(&self) -> Option<u64> {
         let (oldest, on_disk) = {
             let contents = self.0.contents.lock();
@@ -345,7 +346,7 @@ impl GroupLog {
         on_disk.await.ok().map(|()| oldest)
     }
 
-    /// Remembers on disk that the replica was removed, and answers its last vote. Its engine must have stopped.
+    /// Records durably that the replica was removed, and returns its last vote. Its engine must have stopped.
     pub(crate) async fn forget(&self) -> Option<Vote> {
         let (vote, on_disk) = {
             let mut contents = self.0.contents.lock();
@@ -354,12 +355,12 @@ impl GroupLog {
             *contents = Contents::forgotten(vote);
             (vote, on_disk)
         };
-        // As in save_vote.
+        // See `save_vote` for why the error is ignored.
         let _ = on_disk.await;
         vote
     }
 
-    /// Where the record of an entry lies.
+    /// The journal position of an entry.
     pub(crate) fn position(&self, index: u64) -> Option<Position> {
         let contents = self.0.contents.lock();
         let slot = index.checked_sub(contents.first)?;
@@ -398,12 +399,12 @@ impl GroupLog {
         Record { stream: StreamId(self.0.group.0), payload }
     }
 
-    /// Appends a mark and has its write told. To be called with the contents locked, so that what lies in the journal
-    /// has the order in which it came to hold.
+    /// Appends a mark, and returns a receiver that resolves when it is durable. The caller must hold the lock on the
+    /// contents, so that the journal's order matches the order of the changes.
     fn append_now(&self, payload: Vec<Bytes>) -> (Position, tokio::sync::oneshot::Receiver<()>) {
         let (done, on_disk) = tokio::sync::oneshot::channel();
         let positions = self.0.journal.append(vec![self.record(payload)], move || {
-            // Nobody waits any more when the node is being stopped.
+            // The receiver is gone if the node is stopping.
             let _ = done.send(());
         });
         (positions[0], on_disk)
@@ -422,8 +423,8 @@ impl GroupLog {
         let mut on_disk = Vec::new();
         for item in found {
             match item {
-                Found::Cached(entry) => entries.push(entry),
-                Found::OnDisk(id, position) => on_disk.push((id, position)),
+                EntrySource::Cached(entry) => entries.push(entry),
+                EntrySource::OnDisk(id, position) => on_disk.push((id, position)),
             }
         }
         if on_disk.is_empty() {
@@ -436,7 +437,7 @@ impl GroupLog {
             read.collect::<io::Result<Vec<Entry>>>()
         };
         let mut read = offload(read).await.map_err(io::Error::other)??;
-        // The cache holds the newest entries, so what came from disk comes first.
+        // The cache holds the newest entries, so those from disk come first.
         read.append(&mut entries);
         Ok(read)
     }
@@ -450,7 +451,7 @@ impl GroupLog {
         Ok(entry)
     }
 
-    fn find(&self, start: u64, end: u64, max_entries: u64, max_bytes: u64) -> io::Result<Vec<Found>> {
+    fn find(&self, start: u64, end: u64, max_entries: u64, max_bytes: u64) -> io::Result<Vec<EntrySource>> {
         let contents = self.0.contents.lock();
         let end = end.min(contents.next());
         if start >= end {
@@ -472,8 +473,8 @@ impl GroupLog {
                 break;
             }
             found.push(match index.checked_sub(cached_from) {
-                Some(cached) => Found::Cached(contents.cache[cached as usize].0.clone()),
-                None => Found::OnDisk(log_id(slot.term, index), slot.position),
+                Some(cached) => EntrySource::Cached(contents.cache[cached as usize].0.clone()),
+                None => EntrySource::OnDisk(log_id(slot.term, index), slot.position),
             });
         }
         Ok(found)
@@ -494,13 +495,13 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (start, end)
 }
 
-/// Writes down again that a replica was removed, and its last vote, so that the records before are not needed any more.
-/// Answers, once that is on disk, in which segment; none when the journal was closed meanwhile.
+/// Rewrites the removal of a replica with its last vote, so that earlier records are no longer needed. Once it is
+/// durable, returns its segment; `None` if the journal was closed meanwhile.
 pub(crate) async fn write_forgotten(journal: &Journal, group: GroupId, vote: Option<Vote>) -> Option<u64> {
     let payload = record::encode_base(&Contents::forgotten(vote).base());
     let (done, on_disk) = tokio::sync::oneshot::channel();
     let positions = journal.append(vec![Record { stream: StreamId(group.0), payload }], move || {
-        // Nobody waits any more when the node is being stopped.
+        // The receiver is gone if the node is stopping.
         let _ = done.send(());
     });
     on_disk.await.ok().map(|()| positions[0].segment)
@@ -665,7 +666,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         // openraft may install a snapshot next, with no append that would sync this record. It refuses to start from a
         // snapshot beside a log that conflicts with it (`StorageHelper::get_initial_state`).
         if let Some(on_disk) = on_disk {
-            // As in save_vote.
+            // See `save_vote` for why the error is ignored.
             let _ = on_disk.await;
         }
         Ok(())
@@ -730,7 +731,8 @@ mod tests {
             })
         };
         assert_eq!(told(log.clone(), 3).await, (Some(0), true));
-        // What is not purged and cannot be read is a disk that fails: the records of this test were never written.
+        // An unreadable entry that was not purged counts as a disk failure: the records of this test were never
+        // written.
         assert_eq!(told(log.clone(), 4).await, (None, false));
         assert_eq!(told(log.clone(), 10).await, (Some(0), false));
         assert!(log.limited_get_log_entries(3, 10).await.is_err());
@@ -825,7 +827,7 @@ mod tests {
             assert_eq!(contents.is_forgotten(), Some(Some(vote)));
             assert!(contents.is_whole());
             assert_eq!((contents.last(), contents.proven), (None, false));
-            // A replica that is made anew starts at the first entry, in a term that its vote allows.
+            // A recreated replica starts at the first entry, in a term that its vote allows.
             contents.replay(position(1), &record(record::encode_vote(&Vote::new(5, 1)))).unwrap();
             contents.replay(position(1), &entry(0)).unwrap();
             assert_eq!(contents.is_forgotten(), None);

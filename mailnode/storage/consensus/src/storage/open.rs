@@ -12,19 +12,19 @@ use crate::storage::log::Contents;
 /// Why the log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The journal itself.
+    /// The journal could not be opened.
     #[error("failed to open the journal")]
     Journal(#[from] quorumail_journal::OpenError),
-    /// A record does not continue the log that the records before it make.
+    /// A record is inconsistent with the records before it.
     #[error("log of group {group} is damaged at segment {segment} offset {offset}: {reason}")]
     Log {
-        /// Of which group.
+        /// The number of the group.
         group: u32,
         /// Segment of the record.
         segment: u64,
         /// Byte offset in the segment.
         offset: u64,
-        /// In words.
+        /// The cause, as text.
         reason: String,
     },
 }
@@ -42,14 +42,14 @@ impl RecoveredLog {
     }
 }
 
-/// Streams from this number up are no logs: others of this node keep records of their own there, for example the bodies
-/// that came in a snapshot.
+/// Streams from this number up are not logs: other components store their own records there, for example the bodies
+/// that arrived in a snapshot.
 const FIRST_OTHER_STREAM: u32 = u32::MAX - 255;
 
 /// Opens the journal, or creates it, and rebuilds the logs of all groups. Blocking.
 ///
 /// # Errors
-/// When the journal cannot be opened or its records make no log; the node must not start then.
+/// When the journal cannot be opened or its records do not form a valid log; the node must not start then.
 pub fn open_log(options: Options) -> Result<(Journal, RecoveredLog), OpenError> {
     rebuild(|visit| Journal::open(options, visit))
 }

@@ -1,7 +1,6 @@
-//! How the log of a group lies in the journal: one record for every log entry, vote, truncation, purge mark,
-//! commit mark, grant of the right to vote and removal of the replica; and, before the journal's floor is moved, one
-//! with all that the marks before it add up to. All but the entries' content lies within the head that the journal tells
-//! without reading on.
+//! The journal records of a group's log: one forevery log entry, vote, truncation, purge mark, commit mark, grant of
+//! the right to vote and removal of the replica. Before the journal's floor is raised, a base record summarises all
+//! earlier marks. Everything except the entries' content fits into the head that the journal's side index holds.
 //!
 //! A record starts with its kind and the version of the format. A log entry has a head of fixed length, so the
 //! command starts at [`COMMAND_OFFSET`] in the record's payload and is written as a piece of its own, not copied.
@@ -29,19 +28,18 @@ const PAYLOAD_MEMBERSHIP: u8 = 2;
 const PAYLOAD_LEVEL: u8 = 3;
 const PAYLOAD_GROWTH: u8 = 4;
 
-/// Where the command starts in the payload of a log entry's record:
-/// kind (1), version (1), term (8), index (8), what is carried (1).
+/// Where the command starts in the payload of a log entry's record: kind (1), version (1), term (8), index (8), kind of
+/// payload (1).
 pub const COMMAND_OFFSET: u32 = 19;
 
-/// A record that cannot be understood.
 #[derive(Debug, thiserror::Error)]
 #[error("journal record of a group cannot be decoded: {0}")]
 pub(crate) struct DecodeError(pub(crate) String);
 
-/// What a record says.
+/// The decoded head of a record.
 #[derive(Debug)]
 pub(crate) enum Decoded {
-    /// A log entry lies here. Its content is only decoded on demand.
+    /// A log entry. Its content is decoded only on demand.
     Entry(LogId),
     Vote(Vote),
     /// Everything after it is gone.
@@ -49,15 +47,15 @@ pub(crate) enum Decoded {
     /// Everything up to it is gone.
     Purge(LogId),
     Committed(Option<LogId>),
-    /// This replica knows all that was committed before it started and may vote.
+    /// This replica has every entry that was committed before it started, and may vote.
     Proven,
-    /// What the marks before it add up to.
+    /// A summary of all earlier marks.
     Base(Base),
     /// The replica was removed: nothing of it is left but its vote.
     Forgotten,
 }
 
-/// What is known of a group besides its entries.
+/// A group's log state apart from its entries.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Base {
     pub(crate) vote: Option<Vote>,
@@ -136,7 +134,7 @@ pub(crate) fn encode_forgotten() -> Vec<Bytes> {
     encode(KIND_FORGOTTEN, &())
 }
 
-/// Reads what a record says from its head, of a log entry only its log id.
+/// Decodes a record from its head. For a log entry, it decodes only the log id.
 pub(crate) fn decode(payload: &[u8]) -> Result<Decoded, DecodeError> {
     let [kind, format, rest @ ..] = payload else {
         return Err(DecodeError(format!("the record is too short ({} bytes)", payload.len())));
@@ -162,11 +160,11 @@ fn unknown_format(format: u8) -> DecodeError {
     DecodeError(format!("format {format}, but this version supports format {FORMAT}"))
 }
 
-/// The log index of the command that a record carries, told from its first bytes (at least [`COMMAND_OFFSET`]); none
-/// when it carries no command.
+/// The log index of the command that a record carries, decoded from its first bytes (at least [`COMMAND_OFFSET`]);
+/// `None` if it carries no command.
 ///
 /// # Errors
-/// In words, when the bytes are no record of a log, or one of a later version.
+/// When the bytes are not a log record, or one of a later version.
 pub fn command_index(head: &[u8]) -> Result<Option<u64>, String> {
     match decode(head).map_err(|error| error.to_string())? {
         Decoded::Entry(_) => {
@@ -289,7 +287,7 @@ mod tests {
             matches!(decode(&joined(encode_committed(&Some(id)))).unwrap(), Decoded::Committed(Some(found)) if found == id)
         );
         assert!(matches!(decode(&joined(encode_proven())).unwrap(), Decoded::Proven));
-        // As large as it can become in the life of a cluster.
+        // The largest values in the lifetime of a cluster.
         let far = log_id(1 << 40, 1 << 54);
         let base = Base {
             vote: Some(Vote::new_committed(1 << 40, 1 << 30)),

@@ -1,9 +1,9 @@
 //! Sends the small appends of all groups to a peer in rounds while that peer is busy.
 //!
 //! A frame, a wake-up of the follower's engine and a sync cost about the same for one entry as for ten. While
-//! [`MAX_UNANSWERED`] small appends await the peer's response, further ones wait. They then leave together in one batch,
-//! each with the entries that its group has gained meanwhile. The responses set the pace, so nothing waits on an idle
-//! link, and [`MAX_DELAY`] bounds what a distant or stalled peer adds.
+//! [`MAX_UNANSWERED`] small appends await the peer's response, further ones wait. They then leave together in one
+//! batch, each with the entries that its group has gained meanwhile. The responses set the pace, so nothing waits on an
+//! idle link, and [`MAX_DELAY`] bounds what a distant or stalled peer adds.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use tokio::sync::Notify;
 use crate::metrics::Counters;
 use crate::types::{AppendRequest, command_bytes};
 
-/// With so many small appends unanswered, the next one waits.
+/// With this many small appends unanswered, the next one waits.
 const MAX_UNANSWERED: usize = 2;
 /// The longest wait of an append.
 const MAX_DELAY: Duration = Duration::from_millis(10);
-/// An append with so many bytes of commands, or so many entries, is a full batch and does not wait. Large messages and
-/// followers that catch up thus use the whole window.
+/// An append with this many bytes of commands, or this many entries, is a full batch and does not wait. Large messages
+/// and followers that catch up thus use the whole window.
 const FULL_BYTES: usize = 256 << 10;
 const FULL_ENTRIES: usize = 64;
 

@@ -1,8 +1,8 @@
-//! What is ready at the same time travels together: the messages of a queue, gathered into batches.
+//! Collects the messages that are ready in a queue into batches.
 //!
-//! A message costs the transport much the same whatever its size: a frame, a TLS record, calls of the system on both
-//! sides, and tasks that are woken. With many groups most are small. So the stream gives way once before it hands
-//! out a batch: whatever is about to run adds to it. On a node with nothing else to do that takes no time.
+//! A message costs the transport about the same whatever its size: a frame, a TLS record, system calls on both sides,
+//! and task wake-ups. With many groups most messages are small. So the stream yields once before it returns a batch,
+//! which lets runnable tasks add to it. On an idle node that takes no time.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 
 use crate::metrics::Counters;
 
-/// A batch that has come to so many bytes takes no further message, so that it is not held in memory for the sake of
-/// one that is kept. A larger message goes as the last of its batch.
+/// A batch of this many bytes takes no further message, so that one retained message does not keep a large batch in
+/// memory. A larger message is the last of its batch.
 const BATCH_BYTES: usize = 64 << 10;
 /// Messages in a batch.
 const BATCH_MESSAGES: usize = 256;
@@ -56,13 +56,13 @@ pub(crate) struct Batches<T> {
     queue: mpsc::Receiver<T>,
     batch: Vec<T>,
     bytes: usize,
-    gave_way: bool,
+    has_yielded: bool,
     counters: Option<Arc<Counters>>,
 }
 
 impl<T: Weight> Batches<T> {
     pub(crate) fn new(queue: mpsc::Receiver<T>) -> Batches<T> {
-        Batches { queue, batch: Vec::new(), bytes: 0, gave_way: false, counters: None }
+        Batches { queue, batch: Vec::new(), bytes: 0, has_yielded: false, counters: None }
     }
 
     /// Counts the batches and their messages as sent.
@@ -88,15 +88,15 @@ impl<T: Weight + Unpin> Stream for Batches<T> {
                 }
                 Poll::Ready(None) => ended = true,
                 Poll::Pending if self.batch.is_empty() => return Poll::Pending,
-                Poll::Pending if !self.gave_way => {
-                    self.gave_way = true;
-                    give_way(context);
+                Poll::Pending if !self.has_yielded => {
+                    self.has_yielded = true;
+                    yield_task(context);
                     return Poll::Pending;
                 }
                 Poll::Pending => break,
             }
         }
-        (self.bytes, self.gave_way) = (0, false);
+        (self.bytes, self.has_yielded) = (0, false);
         let batch = std::mem::take(&mut self.batch);
         if batch.is_empty() {
             return Poll::Ready(None);
@@ -108,9 +108,9 @@ impl<T: Weight + Unpin> Stream for Batches<T> {
     }
 }
 
-/// Has the task polled again once this thread has run whatever else is ready. A task that only woke itself would be the
-/// next to run, before those that other threads have woken.
-fn give_way(context: &mut Context<'_>) {
+/// Schedules the task after all other ready tasks of this thread. A task that only woke itself would run next, before
+/// those that other threads have woken.
+fn yield_task(context: &mut Context<'_>) {
     let later = std::pin::pin!(tokio::task::yield_now());
     let Poll::Pending = later.poll(context) else { unreachable!("it is ready only when it is polled again") };
 }
@@ -136,7 +136,7 @@ mod tests {
             sender.send(message).await.unwrap();
         }
         assert_eq!(batches.next().await, Some(vec![1, 2, 3]));
-        // Queued by a task that runs only once the stream has given way.
+        // Queued by a task that runs only once the stream has yielded.
         sender.send(4).await.unwrap();
         let other = sender.clone();
         let later = tokio::spawn(async move { other.send(5).await });
@@ -163,7 +163,7 @@ mod tests {
             sender.send(0).await.unwrap();
         }
         drop(sender);
-        // The runtime may end a batch sooner: a task that has taken much of a queue gives way as well.
+        // The runtime may end a batch sooner: a task that has used up its budget yields too.
         let sizes: Vec<usize> = batches.map(|batch| batch.len()).collect().await;
         assert_eq!(sizes.iter().sum::<usize>(), BATCH_MESSAGES + 1);
         assert!(sizes.iter().all(|size| *size <= BATCH_MESSAGES), "{sizes:?}");

@@ -68,8 +68,8 @@ impl Handshake {
         replies
     }
 
-    /// Asks a node for its identity and state; whichever side has the older topology adopts the newer one. Returns none
-    /// if the node does not respond or belongs to another cluster.
+    /// Asks a node for its identity and state; whichever side has the older topology adopts the newer one. Returns
+    /// `None` if the node does not respond or belongs to another cluster.
     pub(crate) async fn hello(&self, node: NodeId) -> Option<HelloReply> {
         let reply = self.send_hello(node, None).await?;
         let mine = self.core.topology();
@@ -118,7 +118,7 @@ impl Handshake {
                 if reply.cluster != self.core.config.cluster || reply.node != node {
                     return None;
                 }
-                // The node is about to end when the level is not known.
+                // An unsupported level has already triggered the node's shutdown.
                 self.levels.refuse_unknown(reply.level).ok()?;
                 self.levels.warn_if_outdated(node, reply.max_level);
                 Some(reply)

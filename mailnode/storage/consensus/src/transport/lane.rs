@@ -37,23 +37,23 @@ use crate::transport::wire::MAX_MESSAGE_BYTES;
 
 /// Bytes of commands sent to one peer and not yet answered. A larger request goes alone.
 const WINDOW_BYTES: usize = 32 << 20;
-/// Requests of one session sent and not yet answered; the receiver holds room for as many.
+/// Requests of one session sent and not yet answered; the receiver has buffers for as many.
 pub(crate) const SESSION_REQUESTS: usize = 32;
 /// Frames that wait for the transport to take the next batch.
 const QUEUED_FRAMES: usize = 64;
 /// How long opening a stream may take, the connection included.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(1500);
-/// After a failure, other sessions that want to connect are told of it for this long instead of trying themselves.
+/// For this long after a failed connect, new sessions get the same error instead of trying again.
 const FAILURE_MEMORY: Duration = Duration::from_millis(50);
 
-/// Names the node that a call is for: behind an address there may be another one by now, and its answers must not count for
-/// the one that was there. Versions without it do not check.
+/// The header that names the node that a call is for. An address may belong to another node by now, and its replies
+/// must not count for the previous one. Versions without this header do not check.
 const FOR_NODE: &str = "quorumail-node";
 
-/// What a node calls a peer with.
+/// The gRPC client for a peer.
 pub(crate) type Calls = PeerClient<InterceptedService<Channel, ForNode>>;
 
-/// Adds to calls which node they are for.
+/// Adds the header [`FOR_NODE`] to calls.
 #[derive(Debug, Clone)]
 pub(crate) struct ForNode(NodeId);
 
@@ -81,12 +81,12 @@ pub(crate) fn client(node: NodeId, channel: Channel) -> Calls {
         .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// What comes back in a session: an answer, or why there will be none.
+/// A reply in a session, or the reason why there will be none.
 pub(crate) type SessionReply = Result<lane_reply::Answer, String>;
 
 type Sessions = Mutex<Option<BTreeMap<u64, mpsc::Sender<SessionReply>>>>;
 
-/// A stream that is up, or was.
+/// An open or broken stream.
 #[derive(Debug)]
 pub(crate) struct Stream {
     frames: mpsc::Sender<LaneFrame>,
@@ -98,8 +98,8 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    fn break_off(&self) {
-        // Dropping the senders tells every session.
+    fn mark_broken(&self) {
+        // Dropping the senders notifies every session.
         self.sessions.lock().take();
     }
 
@@ -121,11 +121,9 @@ impl Stream {
     }
 }
 
-/// A stream that is being opened, or what came of it: after a failure its time and reason. Whoever waits for it holds nothing that
-/// others need.
+/// A stream that is being opened, or the result: on failure, its time and reason. Waiting for it holds no lock.
 type Opening = Shared<BoxFuture<'static, Result<Arc<Stream>, (Instant, String)>>>;
 
-/// The way to one peer.
 pub(crate) struct Lane {
     peer: Peer,
     connector: Arc<dyn Connector>,
@@ -140,7 +138,7 @@ impl Lane {
         Lane { peer, connector, counters, window, newest: Mutex::default() }
     }
 
-    /// Room for a request of this size in the window; held until the request is answered.
+    /// Reserves window space for a request of this size. The caller holds it until the request is answered.
     pub(crate) async fn room(&self, bytes: usize) -> tokio::sync::OwnedSemaphorePermit {
         let permits = u32::try_from(bytes.clamp(1, WINDOW_BYTES)).expect("the window is smaller than 4 GiB");
         self.window.clone().acquire_many_owned(permits).await.expect("the window is never closed")
@@ -151,11 +149,11 @@ impl Lane {
         WINDOW_BYTES - self.window.available_permits()
     }
 
-    /// Begins a session, one that the peer keeps for several requests or one for a single request; connects if there
-    /// is no stream.
+    /// Begins a session, and connects if there is no stream. If `kept` is true, the peer keeps the session for several
+    /// requests; otherwise it carries one.
     pub(crate) async fn session(&self, kept: bool) -> Result<Session, String> {
         let opening = {
-            // No lock that is waited for in turn: a caller who is not polled when its turn comes would stop all behind it.
+            // Not a fair async lock: a waiter that is not polled on its turn would block all waiters behind it.
             let mut newest = self.newest.lock();
             if let Some(opened) = newest.as_ref().and_then(Shared::peek) {
                 match opened {
@@ -188,7 +186,8 @@ impl Lane {
         Ok(session)
     }
 
-    /// Who asks may wait for less time than a slow network needs for this: it goes on, and the next one has the stream.
+    /// Opens the stream in its own task. On a slow network the caller may time out first, and the next caller then gets
+    /// the stream.
     fn begin_opening(&self) -> Opening {
         let counters = self.counters.clone();
         let opening = open(self.peer.clone(), self.connector.clone(), counters.clone());
@@ -235,7 +234,7 @@ async fn open(
         next_session: AtomicU64::new(1),
         is_peer_stream,
     });
-    // The task ends with the stream: when the peer or the network ends it, or nobody holds it any more.
+    // The task ends with the stream: when the peer or the network ends it, or its last reference is dropped.
     let weak = Arc::downgrade(&stream);
     tokio::spawn(async move {
         let end = tokio::select! {
@@ -244,7 +243,7 @@ async fn open(
             end = dispatch_replies(replies, weak.clone()) => end,
         };
         let Some(stream) = weak.upgrade() else { return };
-        stream.break_off();
+        stream.mark_broken();
         counters.peer_failed();
         tracing::debug!(peer = peer.id, %end, "stream is down");
     });
@@ -276,7 +275,7 @@ pub(crate) struct Session {
     stream: Arc<Stream>,
     pub(crate) id: u64,
     pub(crate) replies: mpsc::Receiver<SessionReply>,
-    /// Whether the peer keeps the session and must be told of its end.
+    /// Whether the peer keeps the session and must be notified of its end.
     kept: bool,
 }
 
@@ -290,7 +289,7 @@ impl Session {
         Some(Session { stream: stream.clone(), id, replies, kept })
     }
 
-    /// Where its frames go. Sending fails once the stream is broken.
+    /// The sender for its frames. Sending fails once the stream is broken.
     pub(crate) fn frames(&self) -> mpsc::Sender<LaneFrame> {
         self.stream.frames.clone()
     }

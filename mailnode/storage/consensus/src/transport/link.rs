@@ -34,11 +34,11 @@ pub(crate) struct Link {
     pub(crate) heartbeats: Lane,
     commands: Lane,
     channel: Mutex<Option<Channel>>,
-    /// Whether the peer's process lives.
+    /// The liveness of the peer's process.
     pub(crate) pulse: PeerPulse,
     /// Whether pulses to it have been started.
     pulsing: AtomicBool,
-    /// Cancelled when the peer is no part of the cluster any more, and when the node stops.
+    /// Cancelled when the peer leaves the cluster, and when the node stops.
     pub(crate) stop: CancellationToken,
 }
 
@@ -73,7 +73,7 @@ impl Link {
         Ok(client(self.peer.id, channel.clone().expect("was just set")))
     }
 
-    /// Has the peer propose a command or answer a query.
+    /// Forwards a command or a query to the peer.
     pub(crate) async fn forward(&self, request: ForwardRequest) -> Result<ForwardReply, String> {
         let _room = self.commands.room(request.payload.len()).await;
         // Queries keep to their own lane, because their replies can be large.
@@ -108,8 +108,8 @@ impl Link {
         Ok(client(self.peer.id, channel))
     }
 
-    /// Notes a failed call. After a failure of the transport the next call asks for a new channel, and so takes up
-    /// renewed certificates and a changed address.
+    /// Records a failed call. After a transport failure the next call uses a new channel, which picks up renewed
+    /// certificates and a changed address.
     pub(crate) fn failed(&self, status: &tonic::Status) -> String {
         if matches!(status.code(), tonic::Code::Unavailable | tonic::Code::Unknown) {
             self.counters.peer_failed();
@@ -147,7 +147,7 @@ impl Links {
         links
     }
 
-    /// Makes links to the nodes that there are now; those whose address has stayed are kept as they are.
+    /// Updates the links to match `peers`. Links whose address is unchanged are kept.
     pub(crate) fn set(&self, node: NodeId, peers: &[Peer]) {
         let mut links = self.links.write();
         links.retain(|id, link| {
@@ -175,7 +175,7 @@ impl Links {
         self.links.read().values().map(|link| link.log.in_flight()).sum()
     }
 
-    /// Lets the next pulses to all peers go now.
+    /// Sends the next pulse to every peer immediately.
     pub(crate) fn hurry(&self) {
         self.links.read().values().for_each(|link| link.pulse.hurry.notify_one());
     }

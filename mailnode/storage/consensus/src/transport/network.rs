@@ -32,20 +32,19 @@ use crate::types::{
     AppendRequest, AppendResult, RpcError, TypeConfig, Unreachable, Vote, VoteRequest, VoteResponse,
 };
 
-/// How long a session waits for an answer before it is taken as stuck. The [`transfer_time`] of the bytes in flight
-/// is added.
+/// How long a session waits for an answer before it counts as stalled. The [`transfer_time`] of the bytes in flight is
+/// added.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a vote or a transfer may take.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Pause before the engine talks again to a peer that could not be reached: constant, because a peer that comes
-/// back must be back at once.
+/// The pause before the engine retries an unreachable peer. It is constant, so that a returning peer is used at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Makes the engine's clients of one group.
+/// Creates the engine's clients of one group.
 pub(crate) struct Factory {
     pub(crate) group: GroupId,
     pub(crate) links: Arc<Links>,
-    /// How often a leader tells its followers that it is there.
+    /// The interval between a leader's heartbeats.
     pub(crate) heartbeat: Duration,
     pub(crate) read_quorum: Arc<ReadQuorum>,
 }
@@ -68,7 +67,8 @@ pub(crate) struct Network {
     group: GroupId,
     target: NodeId,
     links: Arc<Links>,
-    /// Of a client for heartbeats: how often one is sent again until it is answered, and where the answer is recorded.
+    /// Only for a heartbeat client: the interval at which an unanswered heartbeat is resent, and where replies are
+    /// recorded.
     beats: Option<(Duration, Arc<ReadQuorum>)>,
 }
 
@@ -140,7 +140,7 @@ impl NetTransferLeader<TypeConfig> for Network {
     }
 }
 
-/// A request that has been sent: what it holds is freed when it is answered.
+/// A request that has been sent. Its permits are released when it is answered.
 struct InFlight {
     _room: OwnedSemaphorePermit,
     timeout: Duration,
@@ -163,7 +163,7 @@ impl Drop for AbortOnDrop {
 }
 
 impl Answers {
-    /// The answer to the oldest request; none once there are no more requests.
+    /// The answer to the oldest request; `None` once there are no more requests.
     async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
         let request = self.in_flight.recv().await?;
         let answer = match tokio::time::timeout(request.timeout, self.session.replies.recv()).await {
@@ -177,7 +177,7 @@ impl Answers {
     }
 }
 
-/// What a session's reply says of an append; none: the session has ended.
+/// Decodes the reply to an append. `None` means that the session has ended.
 fn append_result(reply: Option<SessionReply>) -> Result<AppendResult, String> {
     match reply.ok_or("the stream was interrupted")?? {
         lane_reply::Answer::Append(answer) => {
@@ -187,9 +187,9 @@ fn append_result(reply: Option<SessionReply>) -> Result<AppendResult, String> {
     }
 }
 
-/// Sends a heartbeat, and again every so often until one of them is answered: followers count upon hearing their leader,
-/// however long the answers take. The engine gives it up when it has had enough.
-async fn beat(
+/// Sends a heartbeat, and repeats it at `every` until one is answered: followers must hear their leader however long
+/// the replies take. The engine cancels it after its own timeout.
+async fn send_heartbeat(
     link: &Link,
     group: GroupId,
     heartbeat: AppendRequest,
@@ -230,8 +230,8 @@ where
     requests.boxed()
 }
 
-/// Sends what the engine produces, as fast as the window allows, until it has no more, or what it would send is purged, or
-/// the stream breaks. Runs in the scope of [`PURGED`].
+/// Sends the engine's requests as fast as the window allows, until they end, their entries are purged, or the stream
+/// breaks. Runs in the scope of [`PURGED`].
 async fn pump<S>(
     input: S,
     (session, frames): (u64, mpsc::Sender<LaneFrame>),
@@ -246,7 +246,7 @@ async fn pump<S>(
         let (append, bytes) = wire::encode_append(group.0, request);
         let room = link.log.room(bytes).await;
         let timeout = REPLY_TIMEOUT + transfer_time(bytes.max(link.log.in_flight()));
-        // Queued before it is sent: its answer, or the news that there will be none, finds it there.
+        // Queued before it is sent, so that its reply or failure always finds it.
         if in_flight.send(InFlight { _room: room, timeout, _unanswered: unanswered }).await.is_err() {
             return;
         }
@@ -272,7 +272,7 @@ impl NetStreamAppend<TypeConfig> for Network {
                 let link = self.link()?;
                 let heartbeat = input.next().await.ok_or_else(|| unreachable("there is nothing to send"))?;
                 let (term, sequence) = (heartbeat.vote.leader_id.term, read_quorum.begin());
-                let answer = beat(&link, self.group, heartbeat, *every).await.map_err(unreachable);
+                let answer = send_heartbeat(&link, self.group, heartbeat, *every).await.map_err(unreachable);
                 // A follower whose log conflicts has accepted the leader all the same.
                 if matches!(answer, Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) {
                     read_quorum.acknowledge(self.target, term, sequence);
@@ -287,7 +287,7 @@ impl NetStreamAppend<TypeConfig> for Network {
             let (link, session) = match opened.await {
                 Ok(opened) => opened,
                 Err(error) => {
-                    // The engine takes its own pause only when it asks for the next request, which it has not done.
+                    // The engine applies its backoff only when the next request is pulled, which has not happened.
                     tokio::time::sleep(RETRY_PAUSE).await;
                     return Err(error);
                 }

@@ -1,4 +1,5 @@
-//! How the engine's messages travel in `peer.proto`. Heads are encoded with postcard; commands are separate fields.
+//! The encoding of the engine's messages in `peer.proto`. Heads are encoded with postcard; commands are separate
+//! fields.
 
 use std::sync::Arc;
 
@@ -21,7 +22,6 @@ pub const MAX_MESSAGE_BYTES: usize = 96 << 20;
 /// does not keep a whole large message in memory.
 const COPY_BELOW: usize = 4 << 10;
 
-/// A message that cannot be understood.
 #[derive(Debug, thiserror::Error)]
 #[error("peer message cannot be decoded: {0}")]
 pub(crate) struct WireError(String);
@@ -55,7 +55,7 @@ enum Carries {
 pub(crate) struct SnapshotHead {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
-    /// The format level that stands where it was taken.
+    /// The format level in force at the snapshot's position.
     pub(crate) level: u32,
     /// Only for the directory of a cluster that has grown. It follows the other fields.
     #[serde(skip)]
@@ -123,7 +123,7 @@ pub(crate) fn decode_append(frame: Append) -> Result<AppendRequest, WireError> {
     let mut previous = head.prev;
     for entry in head.entries {
         let id = log_id(entry.term, entry.index);
-        // What the engine takes for granted of its peers is checked here, where it comes in.
+        // The engine assumes that its peers send consecutive entries, so that is checked here on receipt.
         let follows = previous.map_or(id.index == 0, |previous| {
             previous.index.checked_add(1) == Some(id.index) && term_of(&id) >= term_of(&previous)
         });
@@ -154,7 +154,7 @@ pub(crate) fn decode_append(frame: Append) -> Result<AppendRequest, WireError> {
     Ok(AppendRequest { vote: head.vote, prev_log_id: head.prev, entries, leader_commit: head.commit })
 }
 
-/// The highest format level that an append request brings; none when it raises none.
+/// The highest format level that an append request raises the group to, if any.
 pub(crate) fn level_in(request: &AppendRequest) -> Option<u32> {
     let level = |entry: &Entry| match entry.payload {
         Payload::Normal(Command::Level(level)) => Some(level),

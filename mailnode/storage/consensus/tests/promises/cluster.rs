@@ -1,4 +1,4 @@
-//! What a healthy cluster promises, over real sockets on loopback.
+//! The guarantees of a healthy cluster, over real sockets on loopback.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,7 +33,7 @@ async fn every_node_proposes_to_and_reads_from_every_group() {
         assert!(groups.all(|group| group.may_vote), "the others may be restarted once this node is ready");
     }
     cluster.settled().await;
-    // By placement the leads are spread, whoever was elected first: nobody has more than two of the five.
+    // Placement spreads leadership, whichever node was elected first: no node leads more than two of the five groups.
     cluster.balanced().await;
     for node in cluster.nodes.values() {
         let led = node.consensus.led_groups();
@@ -196,8 +196,8 @@ async fn throughput_of_8_kib_commands() {
     cluster.settled().await;
 }
 
-/// A status that borrowed the engine's metrics twice once stopped the group for ever, when the engine came to write them
-/// between the two.
+/// Regression test: a status that borrowed the engine's metrics twice deadlocked the group when the engine wrote them
+/// in between.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_asked_for_its_status_all_the_time_goes_on() {
     let _turn = ONE_AT_A_TIME.lock().await;

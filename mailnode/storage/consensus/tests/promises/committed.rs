@@ -49,14 +49,14 @@ async fn the_committed_log_is_read_whole_on_every_replica_and_kept_while_it_is_w
     cluster.settled().await;
     let purged =
         async |consensus: &Consensus| matches!(read(consensus, 0).await, Err(CommittedError::Purged { .. }));
-    // Purged where nobody wants it.
+    // Purged on a node that has no retention request.
     while !purged(other).await {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let (ids, next) = read(wanting, 0).await.expect("all of it is there");
     assert_eq!(ids, (0..300).collect::<Vec<u64>>());
 
-    // It goes on where it was, and what is not wanted any more goes.
+    // Reading continues where it stopped, and entries that are no longer requested are purged.
     write(&cluster, 300..310).await;
     cluster.settled().await;
     assert_eq!(read(wanting, next).await.expect("it is there").0, (300..310).collect::<Vec<u64>>());

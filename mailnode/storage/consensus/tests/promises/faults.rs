@@ -1,4 +1,4 @@
-//! What is kept when nodes are lost, over real sockets on loopback.
+//! Durability when nodes are lost, over real sockets on loopback.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -96,7 +96,7 @@ fn terms(cluster: &Cluster, node: NodeId) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_half_partitioned_node_does_not_disturb_a_healthy_majority() {
     let _turn = ONE_AT_A_TIME.lock().await;
-    // Longer than a busy machine stands still; a cut is longer still.
+    // Longer than a busy machine stalls; a partition is longer still.
     const LEASE: Duration = Duration::from_millis(1500);
     let cluster = Cluster::start_with(3, 3, |config| config.election_timeout = LEASE * 2 / 3..LEASE).await;
     cluster.ready().await;
@@ -165,7 +165,7 @@ async fn a_command_that_its_caller_leaves_lying_keeps_no_other_waiting() {
     let cluster = Cluster::start_with(3, 1, |config| config.election_timeout = CALM).await;
     cluster.ready().await;
     let follower = cluster.node((cluster.leader(1).await + 1) % 3);
-    // Both wait for the way to the leader, which nothing has taken yet.
+    // Both wait for the connection to the leader, which has not been opened yet.
     let mut lying = [0, 1]
         .map(|id| Box::pin(follower.consensus.propose(GroupId(1), kit::toy::command(id, b"body"), PATIENCE)));
     for command in &mut lying {
@@ -377,7 +377,8 @@ async fn an_emptied_replica_does_not_help_to_elect_one_that_lacks_what_it_had_ac
     cluster.ready().await;
     write_some(&cluster, 0, 1, 0..20).await;
     cluster.settled().await;
-    // Node 0 misses what nodes 1 and 2 acknowledge. Then 2 is lost for now and 1 loses its disk: nobody left knows.
+    // Node 0 misses what nodes 1 and 2 acknowledge. Then 2 goes down and 1 loses its disk, so no running node has those
+    // entries.
     cluster.crash(0);
     write_some(&cluster, 1, 1, 20..40).await;
     cluster.crash(2);
@@ -402,7 +403,7 @@ async fn an_emptied_replica_does_not_help_a_deposed_leader_to_commit() {
     cluster.ready().await;
     write_some(&cluster, 0, 1, 0..20).await;
     cluster.settled().await;
-    // The leader is cut off and goes on believing that it leads, while the others acknowledge more under another one.
+    // The leader is cut off and still believes that it leads, while the others acknowledge more under another one.
     let deposed = cluster.leader(1).await;
     let (emptied, lost) = ((deposed + 1) % 3, (deposed + 2) % 3);
     for other in [emptied, lost] {
@@ -410,7 +411,7 @@ async fn an_emptied_replica_does_not_help_a_deposed_leader_to_commit() {
         cluster.cuts.cut(other, deposed);
     }
     write_some(&cluster, emptied, 1, 20..40).await;
-    // Of those two one is lost for now and the other loses its disk: the deposed leader finds nobody who knows better.
+    // One of those two goes down and the other loses its disk, so no running node knows the newer term.
     cluster.crash(lost);
     cluster.crash(emptied);
     cluster.wipe(emptied);
@@ -420,7 +421,7 @@ async fn an_emptied_replica_does_not_help_a_deposed_leader_to_commit() {
     assert_eq!(outcome, Err(ProposeError::TimedOut), "no majority remembers");
     cluster.up(lost).await;
     cluster.node(deposed).propose(1, 10_000, b"found", PATIENCE).await.expect("acknowledged");
-    // The emptied replica may still be on its way: what was acknowledged is with the other two.
+    // The emptied replica may still be catching up; the other two have the acknowledged entries.
     cluster.settled().await;
     for (id, node) in &cluster.nodes {
         let ids: BTreeSet<u64> = node.machine.ids(GroupId(1)).into_iter().collect();
@@ -485,7 +486,7 @@ async fn a_leader_that_cannot_be_read_gives_the_lead_to_one_that_can_refill_othe
     let metrics = cluster.node(leader).consensus.metrics();
     assert!(metrics.snapshots_unreadable >= 1);
     assert_eq!(metrics.unreadable_replicas, 1);
-    // As preferred leader it would be given the lead back three seconds after it has caught up.
+    // As preferred leader it would regain leadership three seconds after it has caught up.
     let watched = Instant::now();
     while watched.elapsed() < Duration::from_secs(6) {
         assert_ne!(cluster.leader(1).await, leader, "it leads again");
@@ -616,7 +617,7 @@ async fn who_hears_from_no_leader_tells_of_none_and_is_not_ready() {
     for group in 1..=2 {
         write_some(&cluster, 0, group, 0..3).await;
     }
-    // Nobody hears anybody, and the engines go on to name the leaders that they had.
+    // All nodes are isolated, and the engines still report their previous leaders.
     let alone = |id: NodeId| {
         let consensus = &cluster.node(id).consensus;
         let none_leads = consensus.status().iter().all(|group| group.leader.is_none());

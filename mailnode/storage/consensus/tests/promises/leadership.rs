@@ -61,7 +61,7 @@ async fn a_leader_with_a_slow_disk_gives_its_leads_away_until_the_disk_is_well()
     until("the slow node to lead nothing", || led(2).is_empty().then_some(())).await;
     println!("the leads were given away {:?} after the disk became slow", started.elapsed());
     assert!(slow(2) && !slow(0) && !slow(1));
-    // The balancing gives leads back after three seconds to nodes that keep up, but not to this one.
+    // Balancing returns leadership after three seconds to nodes that keep up, but not to this one.
     let until_then = Instant::now() + Duration::from_secs(6);
     while Instant::now() < until_then {
         assert_eq!(led(2), [], "the slow node took a lead back");
@@ -108,7 +108,7 @@ async fn a_slow_leader_leads_on_while_nobody_else_could() {
     let leader = cluster.leader(1).await;
     let (gone, leaving) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.crash(gone);
-    // It votes, but takes no leads any more.
+    // It votes, but no longer accepts leadership.
     cluster.node(leaving).consensus.hand_over(Duration::from_secs(10)).await;
     until("the leader to lead", || cluster.node(leader).consensus.leads(GroupId(1)).then_some(())).await;
     cluster.drag(leader, Duration::from_millis(400));
@@ -130,7 +130,7 @@ async fn a_node_that_stepped_aside_and_was_not_ended_leads_again() {
     cluster.ready().await;
     let aside = cluster.leader(1).await;
     let leads = |cluster: &Cluster| cluster.node(aside).consensus.leads(GroupId(1));
-    // Asked twice: the time begins anew, and the end of the first is not that of the second.
+    // The second request restarts the timer, and the end of the first does not end it.
     let within = Duration::from_secs(2);
     assert_eq!(cluster.node(aside).consensus.step_aside(within, Duration::ZERO).await, 0);
     let asked = Instant::now();
@@ -143,11 +143,11 @@ async fn a_node_that_stepped_aside_and_was_not_ended_leads_again() {
         assert!(!leads(&cluster), "it was to lead nothing yet");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // The others leave for good: they need it, and get it as soon as its time is over.
+    // The others leave permanently, so it gets leadership as soon as its time is up.
     cluster.node(third).consensus.hand_over(Duration::from_secs(5)).await;
     assert_eq!(cluster.node(second).consensus.hand_over(Duration::from_secs(10)).await, 0);
     until("the node to lead", || leads(&cluster).then_some(())).await;
-    // For good is for good, whatever is asked later.
+    // Leaving permanently overrides any later step-aside.
     cluster.node(third).consensus.step_aside(Duration::ZERO, Duration::ZERO).await;
     cluster.crash(aside);
     let until_then = Instant::now() + Duration::from_secs(4);
@@ -165,7 +165,8 @@ async fn a_replica_that_catches_up_while_its_node_leaves_is_not_elected() {
     for id in 0..20 {
         cluster.node(0).propose(1, id, b"body", PATIENCE).await.expect("acknowledged");
     }
-    // The replica of a node that has lost its disk may not vote before it has caught up, and cannot while it is cut off.
+    // The replica of a node that has lost its disk may not vote before it has caught up, and cannot while it is cut
+    // off.
     let emptied = (cluster.leader(1).await + 1) % 3;
     cluster.crash(emptied);
     cluster.wipe(emptied);

@@ -1,4 +1,4 @@
-//! Rolling updates to a version with another format level, and the way back that there is not, over real sockets on loopback.
+//! Rolling updates to a version with another format level, which cannot be rolled back, over real sockets on loopback.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,14 +10,14 @@ use crate::kit::toy::next_command;
 use crate::kit::{self, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 
 const GROUPS: u32 = 3;
-/// What one version knows, the next one, and the one after that.
+/// The levels of three consecutive versions.
 const NOW: Levels = Levels { min: 1, max: 1 };
 const NEXT: Levels = Levels { min: 1, max: 2 };
 const AFTER: Levels = Levels { min: 3, max: 3 };
 /// Longer than an idle planner waits before it looks at all nodes again.
 const LOOKED: Duration = Duration::from_millis(2500);
 
-/// A cluster whose log is so short that whoever was away gets snapshots.
+/// A cluster whose log is so short that a node that was down gets snapshots.
 async fn start(nodes: u64, levels: Levels) -> Cluster {
     let mut cluster = Cluster::start_with(0, GROUPS, |config| {
         config.log_retention = LogRetention { entries: 20, bytes: 64 << 10 };
@@ -101,7 +101,7 @@ async fn a_rolling_update_raises_the_level_once_the_last_node_knows_it() {
     cluster.settled().await;
     assert_eq!(next_commands(&cluster, 0), before + 30, "what is of the new level is proposed and applied");
 
-    // What is replayed is replayed at the level that it was written at.
+    // Each entry is replayed at the level at which it was written.
     let digests = |cluster: &Cluster| -> Vec<_> {
         (0..=GROUPS).map(|group| cluster.node(0).machine.digest(GroupId(group))).collect()
     };
@@ -123,7 +123,7 @@ async fn an_older_version_does_not_come_back_and_touches_nothing() {
     write(&cluster, 0..20).await;
 
     cluster.crash(1);
-    // Whoever closes the files last may still be at it.
+    // The crashed node may still be closing its files.
     let mut before = contents(&cluster.dir(1));
     until("the crashed node's disk to be still", || {
         let now = contents(&cluster.dir(1));
@@ -148,7 +148,7 @@ async fn an_older_version_does_not_come_back_and_touches_nothing() {
     assert!((0..=GROUPS).all(|group| cluster.node(1).machine.ids(GroupId(group)).is_empty()));
     cluster.crash(1);
 
-    // The others go on without it, and with it once it is of the right version.
+    // The others continue without it, and with it once it is of the right version.
     cluster.wipe(1);
     write(&cluster, 20..40).await;
     cluster.levels.insert(1, NEXT);
@@ -179,7 +179,7 @@ async fn a_level_is_not_raised_while_a_node_is_away_and_a_node_that_is_added_mus
     cluster.settled().await;
     raised(&cluster).await;
 
-    // A later version still: not as long as one is away, of whatever version.
+    // An even later version: the level is not raised while any node is down, whatever its version.
     for id in 0..3 {
         cluster.crash(id);
         cluster.levels.insert(id, Levels { min: 1, max: 3 });

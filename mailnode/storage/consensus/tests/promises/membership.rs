@@ -10,7 +10,7 @@ use quorumail_consensus::{Consensus, GroupId, LogRetention, NodeId, ProposeError
 
 use crate::kit::{self, Cluster, ONE_AT_A_TIME, PATIENCE, peers, until};
 
-/// Writers that go on through every change, and what they were told is kept.
+/// Writers that continue through every change, and the writes that were acknowledged to them.
 struct Writers {
     stop: Arc<AtomicBool>,
     through: Arc<Mutex<Vec<Consensus>>>,
@@ -62,7 +62,7 @@ impl Writers {
         *self.through.lock() = nodes.iter().map(|node| cluster.node(*node).consensus.clone()).collect();
     }
 
-    /// Ends them; answers what was acknowledged, and how long the slowest write took, in milliseconds.
+    /// Stops them. Returns the acknowledged writes, and the duration of the slowest in milliseconds.
     async fn end(self) -> (Vec<(u32, u64)>, u64) {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
@@ -187,7 +187,7 @@ async fn replicas_of_a_node_that_is_gone_for_good_are_made_elsewhere() {
     cluster.crash(1);
     cluster.change(0, |topology| topology.nodes[1].leaving = true).await;
     cluster.moved().await;
-    // With the replicas made anew another node can be lost.
+    // With the recreated replicas, another node can be lost.
     cluster.crash(2);
     for id in 40..80 {
         cluster.node(0).propose(1 + (id % 4) as u32, id, b"body", PATIENCE).await.expect("acknowledged");
@@ -214,7 +214,7 @@ async fn a_replica_that_is_removed_in_the_middle_of_applying_does_not_end_its_no
     cluster.moved().await;
     let node = cluster.node(slow);
     until("its state to be removed", || node.machine.ids(GROUP).is_empty().then_some(())).await;
-    // What is left to be applied would be met by now.
+    // Any remaining entries would have been applied by now.
     let ended = tokio::time::timeout(Duration::from_millis(500), node.consensus.fatal()).await;
     assert!(ended.is_err(), "{ended:?}");
     assert!(node.machine.ids(GROUP).is_empty(), "nothing was applied after it");
@@ -294,7 +294,7 @@ async fn a_node_knows_which_replicas_it_gave_up_after_a_restart_above_a_moved_fl
     for node in 0..3 {
         let before = held(&cluster, node);
         assert!(before.len() < GROUPS as usize + 1, "node {node} has given up nothing");
-        // Everything that was written down about the removal lies in segments up to this one.
+        // All records of the removal lie in segments up to this one.
         let newest = cluster.node(node).machine.journal().last_of_log(0);
         let writer = (node + 1) % 3;
         let floor = |cluster: &Cluster| cluster.node(node).machine.journal().stats().floor;

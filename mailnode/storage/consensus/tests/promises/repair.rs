@@ -1,4 +1,4 @@
-//! What is done when the disk under a replica rots: bodies come from other replicas, rotten log is left behind.
+//! Repair of disk corruption: bodies are fetched from other replicas, and corrupt log segments are retired.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +17,7 @@ async fn fill(cluster: &Cluster, node: NodeId, first: u64) {
     }
 }
 
-/// Flips bits all over a segment and takes its side index away: whoever reads it finds only damage.
+/// Flips bits all over a segment and deletes its side index, so that every read of it fails.
 fn rot(cluster: &Cluster, node: NodeId, segment: u64) {
     let path: PathBuf = cluster.journal_dir(node).join(format!("{segment:016}.seg"));
     let mut bytes = std::fs::read(&path).expect("the segment is there");
@@ -80,12 +80,12 @@ async fn a_rotten_segment_of_the_log_is_left_behind_and_the_replica_goes_on_voti
     consensus.retire_log(2).await.expect("everything in it is applied");
     assert!(journal.stats().floor > 2);
     consensus.retire_log(2).await.expect("done already");
-    // The newest one as well: it is ended for that.
+    // The newest segment too: it is sealed for that.
     let newest = journal.last_of_log(0);
     consensus.retire_log(newest).await.expect("everything in it is applied");
     assert!(journal.stats().floor > newest);
     rot(&cluster, follower, newest);
-    // The directory is free for the next life of the node only when nobody holds the journal.
+    // The node can restart in this directory only after all journal handles are dropped.
     drop((journal, consensus));
 
     // It starts without what was damaged, remembers its vote, and makes a majority with one other.

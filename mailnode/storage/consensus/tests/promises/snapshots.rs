@@ -1,4 +1,4 @@
-//! How replicas are filled that cannot catch up from the log, and what a follower that takes nothing costs.
+//! Snapshots for replicas that cannot catch up from the log, and the cost of a stalled follower.
 
 use std::time::{Duration, Instant};
 
@@ -10,15 +10,15 @@ use crate::kit::{CALM, Cluster, ONE_AT_A_TIME, PATIENCE, until};
 const BODY: usize = 64 << 10;
 const BODIES: u64 = 96;
 
-/// Has a node keep little log, and the leader that sends a snapshot stay the leader.
+/// Configures a short log, and keeps the leader stable while it sends a snapshot.
 fn sparing(config: &mut Config) {
     config.election_timeout = CALM;
     config.log_retention = LogRetention { entries: 20, bytes: 1 << 20 };
     config.checkpoint_interval = Duration::from_millis(300);
 }
 
-/// Three nodes that send snapshots at a rate, one of them down and so far behind that it needs one. Who leads group 1, and
-/// who is down.
+/// Three nodes that send snapshots at a rate, one of them down and so far behind that it needs one. Also returns the
+/// leader of group 1 and the node that is down.
 async fn one_far_behind(bytes_per_second: u64) -> (Cluster, NodeId, NodeId) {
     let mut cluster = Cluster::start_with(3, 1, move |config| {
         sparing(config);
@@ -59,7 +59,7 @@ async fn a_snapshot_whose_connection_breaks_goes_on_where_it_was_and_leaves_room
     let (mut id, mut breaks) = (10_000, 0);
     while applied() < BODIES {
         assert!(started.elapsed() < PATIENCE, "the snapshot does not go on");
-        // Each once the one before is mended, and the last while much is still to be sent.
+        // Each break comes after the previous one was resumed, and the last while much is still to be sent.
         let next = (breaks + 1) * size / (BREAKS + 3);
         if breaks < BREAKS && resumed() == breaks && sent(&cluster, leader) >= next {
             cluster.cuts.break_off(leader, behind);

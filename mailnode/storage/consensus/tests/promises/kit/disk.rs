@@ -1,4 +1,4 @@
-//! The file system with a disk below it that can be made slow, and a thread that writes a journal on it.
+//! A file system disk whose syncs can be slowed down, and a thread that writes a journal on it.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use quorumail_journal::{DirLock, Disk, DiskFile, FsDisk, Pump};
 
-/// The writing thread looks so often whether it is to end.
+/// How often the writer thread checks whether it should stop.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// How long every sync takes longer than it would.
+/// The delay added to every sync.
 #[derive(Debug, Clone, Default)]
 pub struct Drag(Arc<AtomicU64>);
 

@@ -30,8 +30,8 @@ use wires::{Cuts, Dial};
 /// Longest wait for anything in these tests.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// An election timeout for tests in which leads must stay where they are: a busy machine may well keep a node from its heartbeats
-/// for longer than the timeout that the other tests have.
+/// An election timeout for tests in which leadership must not move: a busy machine can delay a node's heartbeats for
+/// longer than the timeout of the other tests.
 pub const CALM: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(4);
 
 /// No test has more nodes.
@@ -40,7 +40,7 @@ const MAX_NODE: NodeId = 32;
 /// One test at a time: they measure time and share two cores.
 pub static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// Nodes at free ports: reserved by binding all of them at once, then let go for the nodes to take.
+/// Nodes at free ports: reserved by binding all of them at once, then released for the nodes to take.
 pub fn peers(ids: Range<NodeId>) -> Vec<Peer> {
     let reserved: Vec<_> =
         ids.map(|id| (id, std::net::TcpListener::bind("127.0.0.1:0").expect("a port"))).collect();
@@ -50,7 +50,8 @@ pub fn peers(ids: Range<NodeId>) -> Vec<Peer> {
     reserved.iter().map(peer).collect()
 }
 
-/// What all nodes of this process log from warnings up, and whatever else RUST_LOG asks for to be shown of a failed run.
+/// What all nodes of this process log from warnings up, and whatever else RUST_LOG asks for to be shown of a failed
+/// run.
 pub fn logged() -> Arc<Mutex<String>> {
     use tracing_subscriber::{
         EnvFilter, Layer, filter::LevelFilter, fmt, layer::SubscriberExt, util::SubscriberInitExt,
@@ -168,11 +169,11 @@ impl Node {
 
 pub struct Cluster {
     pub nodes: BTreeMap<NodeId, Node>,
-    /// Ways between nodes that are cut.
+    /// The network partitions between nodes.
     pub cuts: Cuts,
     /// How slow the disks are.
     drags: BTreeMap<NodeId, Drag>,
-    /// What the next node to start is told.
+    /// The topology that the next node starts with.
     pub topology: Topology,
     dir: tempfile::TempDir,
     change: Box<dyn Fn(&mut Config) + Send + Sync>,
@@ -257,17 +258,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has every sync of the node's journal take so much longer, also after a restart.
+    /// Adds a delay to every sync of the node's journal, also after a restart.
     pub fn drag(&self, id: NodeId, every_sync: Duration) {
         self.drags[&id].set(every_sync);
     }
 
-    /// Ends a node without any goodbye.
+    /// Stops a node without an orderly shutdown.
     pub fn crash(&mut self, id: NodeId) {
         let mut node = self.nodes.remove(&id).expect("the node runs");
         node.machine.end();
         let runtime = node.runtime.take().expect("the node runs");
-        // What it does at this moment it may end: nobody is to count upon its silence before.
+        // Running tasks may still finish, so a test cannot rely on the node's silence before this returns.
         let ended = std::thread::spawn(move || runtime.shutdown_timeout(Duration::from_secs(1)));
         ended.join().expect("a runtime ends");
     }
@@ -299,7 +300,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits until every node leads the groups that it is the preferred leader of: no lead moves by itself any more.
+    /// Waits until every node leads the groups that it is the preferred leader of: leadership is then stable.
     pub async fn balanced(&self) {
         let leads_its_own = |(id, node): (&NodeId, &Node)| {
             let placements = node.consensus.placements();
@@ -327,7 +328,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until a node has counted a snapshot that it installed: what came with it is seen a moment before.
+    /// Waits until a node has counted an installed snapshot. Its data becomes visible a moment earlier.
     pub async fn refilled(&self, id: NodeId) {
         let installed = || self.node(id).consensus.metrics().snapshots_installed >= 1;
         until("a snapshot, as the log had been purged", || installed().then_some(())).await;
@@ -396,7 +397,7 @@ impl Drop for Cluster {
         let journals: Vec<PathBuf> = (0..MAX_NODE).map(|id| self.dir(id).join("journal")).collect();
         let close = move || {
             for mut node in nodes.into_values() {
-                // Its journal is written to the end: whoever waits for it must not be left waiting.
+                // Its journal is written to the end, so that no pending append waits forever.
                 node.runtime.take().expect("the node runs").shutdown_timeout(PATIENCE);
             }
             let deadline = Instant::now() + PATIENCE;
@@ -421,7 +422,7 @@ async fn start_node(
     let journal_dir = dir.join("journal");
     std::fs::create_dir_all(&journal_dir).expect("a directory");
     let deadline = Instant::now() + PATIENCE;
-    // The node before this one may still be letting go of the directory and the port.
+    // The node's previous run may still be releasing the directory and the port.
     let (journal, pump, recovered) = loop {
         // Small segments, so that they really fill.
         let options = Options { segment_bytes: 32 << 10, ..Options::new(&journal_dir) };
@@ -451,7 +452,7 @@ async fn start_node(
     Ok((consensus, machine, writing))
 }
 
-/// Waits for a condition, looking often.
+/// Polls until a condition holds.
 pub async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {

@@ -1,7 +1,7 @@
 //! A state machine that keeps everything in memory and, at checkpoints, in a file.
 //!
-//! It has two versions. The next one knows one more kind of command, mixes every command into the digest in another way and
-//! writes another snapshot, all of it at format level 2. The present one fails on any of that, as a real one would.
+//! It has two versions. The next one knows one more kind of command, mixes every command into the digest in another way
+//! and writes another snapshot, all of it at format level 2. The present one fails on any of that, as a real one would.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -64,9 +64,9 @@ pub struct Toy {
     max_level: u32,
     journal: Journal,
     groups: std::sync::Arc<Mutex<BTreeMap<GroupId, State>>>,
-    /// One at a time writes the file; true once nobody may any more.
+    /// Serialises writes of the file; true once it must not be written any more.
     saving: Mutex<bool>,
-    /// Repeated commands met.
+    /// The number of duplicate commands.
     pub repeated: AtomicU64,
     /// Bodies of the commands that were applied since the start, by log index, with the commands' ids.
     bodies: Mutex<BTreeMap<(GroupId, u64), (u64, Bytes)>>,

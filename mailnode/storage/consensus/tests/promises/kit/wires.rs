@@ -1,5 +1,5 @@
-//! Sockets between nodes that can be cut, one direction at a time: what is on a cut way stands still until it is mended,
-//! as when packets are dropped without a word. Answers can be late, and connections be broken off.
+//! Sockets between nodes that can be cut, one direction at a time. Data on a cut link stalls until the link is
+//! restored, as when packets are dropped silently. Replies can be delayed, and connections reset.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
@@ -22,7 +22,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
-/// How often a way that is cut is looked at.
+/// How often a cut link is polled.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// The first byte of a peer stream. It stands in for ALPN, because these connections have no TLS.
@@ -37,9 +37,9 @@ type Socket = std::net::TcpStream;
 struct State {
     /// Ordered pairs of nodes between which nothing passes.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Connections by who has opened them to whom.
+    /// The open connections, with their source and destination.
     open: Vec<(NodeId, NodeId, Weak<Socket>)>,
-    /// How late answers come.
+    /// The delay of replies.
     late: Duration,
     /// Bytes per second of each connection that one node opens to another.
     rates: BTreeMap<(NodeId, NodeId), usize>,
@@ -47,7 +47,7 @@ struct State {
     grpc_only: BTreeSet<NodeId>,
 }
 
-/// What is done to the connections between nodes.
+/// The faults injected into the connections between nodes.
 #[derive(Clone, Default)]
 pub struct Cuts(Arc<Mutex<State>>);
 
@@ -83,7 +83,7 @@ impl Cuts {
         self.0.lock().grpc_only.contains(&node)
     }
 
-    /// From now on every answer of another node comes so late.
+    /// Delays every reply of another node from now on.
     pub fn answer_late(&self, late: Duration) {
         self.0.lock().late = late;
     }
@@ -170,7 +170,7 @@ impl Service<Uri> for Dial {
     fn call(&mut self, _: Uri) -> Self::Future {
         let (from, to, address, cuts) = (self.from, self.to, self.address.clone(), self.cuts.clone());
         Box::pin(async move {
-            // A handshake needs both ways.
+            // A handshake needs both directions.
             while cuts.is_cut(from, to) || cuts.is_cut(to, from) {
                 sleep(LOOK).await;
             }
@@ -206,7 +206,7 @@ pub struct Wire {
     write: Pin<Box<Sleep>>,
 }
 
-/// Waits while the way is cut.
+/// Waits while the link is cut.
 fn pass(cuts: &Cuts, way: (NodeId, NodeId), timer: &mut Pin<Box<Sleep>>, cx: &mut Context<'_>) -> Poll<()> {
     while cuts.is_cut(way.0, way.1) {
         ready!(timer.as_mut().poll(cx));
