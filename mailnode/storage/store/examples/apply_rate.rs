@@ -1,7 +1,6 @@
 //! Prints how many appends of 8 KiB a second one group applies, how long a listing of many messages takes, and what a
-//! large directory and a long queue cost:
-//! `cargo run --release -p quorumail-store --example apply_rate [APPENDS]`. Bodies are not written: that is the journal's
-//! part.
+//! large directory and a long queue cost: `cargo run --release -p quorumail-store --example apply_rate [APPENDS]`.
+//! Bodies are not written: that is the journal's part.
 
 #![allow(clippy::print_stdout)]
 
@@ -63,7 +62,7 @@ fn run(
     Ok((index - from) as f64 / started.elapsed().as_secs_f64())
 }
 
-/// Resident memory of this process, as Linux tells it.
+/// Resident memory of this process, as Linux reports it.
 fn memory() -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

@@ -56,7 +56,7 @@ impl Log {
         Ok(())
     }
 
-    /// Appends to mailboxes in turn; answers how many a second.
+    /// Appends to mailboxes in turn; returns how many a second.
     fn append(&mut self, count: u64, mailboxes: u64) -> Result<f64, Failure> {
         let body = Bytes::from(vec![b'x'; 8192]);
         let started = Instant::now();
@@ -113,7 +113,7 @@ impl Log {
     }
 }
 
-/// Resident memory of this process, as Linux tells it.
+/// Resident memory of this process, as Linux reports it.
 fn memory() -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

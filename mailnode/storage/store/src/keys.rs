@@ -2,7 +2,7 @@
 //! lives in a *space*, a number in front of its keys. Space 0 maps groups to spaces: a snapshot is installed into a
 //! fresh space and takes over by changing one key.
 //!
-//! Numbers are big endian, so that the order of keys is the order of what they name.
+//! Numbers are big endian, so that keys sort in numeric order.
 
 use crate::{BodyId, CommandId, FolderId, ListId, MailboxId, ModSeq, QueueId, Uid, UploadId};
 
@@ -38,21 +38,21 @@ pub(crate) const ADDRESS: u8 = 15;
 pub(crate) const DELETED: u8 = 16;
 /// Partition: number of mailboxes that live in it.
 pub(crate) const PARTITION: u8 = 17;
-/// Domain: the keys that its mail is signed with; none when there are none.
+/// Domain: its DKIM keys; absent if it has none.
 pub(crate) const DKIM_KEYS: u8 = 18;
 /// Mailing list, by id.
 pub(crate) const LIST: u8 = 19;
 /// Address of a mailing list: its id.
 pub(crate) const LIST_ADDRESS: u8 = 20;
-/// Domain: its MTA-STS mode; none when it has no policy.
+/// Domain: its MTA-STS mode; absent if it has no policy.
 pub(crate) const STS_MODE: u8 = 21;
 /// Mailing list that has an archive.
 pub(crate) const LIST_ARCHIVE: u8 = 22;
-/// What tells the cluster from others that had its name.
+/// The value that distinguishes the cluster from others that had its name.
 pub(crate) const FOUNDING: u8 = 23;
-/// Live mailbox: where its mail is sent on to; none when it is not.
+/// Live mailbox: its forwarding; absent if it has none.
 pub(crate) const FORWARDING: u8 = 24;
-/// Until when accounts may come that the cluster had before it was lost; none when all are there.
+/// The time until which accounts of a lost cluster may still be restored; absent once all are there.
 pub(crate) const EXPECTED: u8 = 25;
 /// Address and number of a mailing list that is deleted and not forgotten.
 pub(crate) const DELETED_LIST: u8 = 26;
@@ -73,22 +73,22 @@ pub(crate) const HOLES: u8 = 36;
 pub(crate) const MARKED: u8 = 37;
 /// Keywords that messages of a folder have or had.
 pub(crate) const KEYWORDS: u8 = 38;
-/// Digests of a message (`digests.rs`). Of this replica alone.
+/// Digests of a message (`digests.rs`). Local to the replica.
 pub(crate) const DIGESTS: u8 = 39;
-/// What was restored into a folder (`restore.rs`).
+/// The restore state of a folder (`restore.rs`).
 pub(crate) const RESTORE: u8 = 40;
-/// UIDs that wait for the message of a source that had them, by block (`uids.rs`); all are holes.
+/// UIDs reserved for the messages of a restore's source, by block (`uids.rs`); all are also holes.
 pub(crate) const RESERVED: u8 = 41;
 /// Source of a message that was imported: the UID that it got.
 pub(crate) const IMPORTED: u8 = 42;
-/// What is kept of a mailbox' deleted mail (`vault.rs`).
+/// The counters of a mailbox's deleted mail (`vault.rs`).
 pub(crate) const VAULT: u8 = 43;
 /// Deleted message that is kept, by mailbox and number.
 pub(crate) const KEPT: u8 = 44;
-/// How much deleted mail is kept of all mailboxes.
+/// The total of the deleted mail that is kept for all mailboxes.
 pub(crate) const VAULT_TOTAL: u8 = 45;
 
-/// What a folder holds besides its own record and its messages, by tag; all keys start with mailbox and folder.
+/// The tags of a folder's keys besides its own record and its messages. All these keys start with mailbox and folder.
 pub(crate) const OF_FOLDER: [u8; 12] = [
     DIGESTED,
     FLAG_BLOCK,
@@ -105,7 +105,7 @@ pub(crate) const OF_FOLDER: [u8; 12] = [
 ];
 
 pub(crate) const QUEUE: u8 = 50;
-/// Queue entry, or post to a list, that came out of a backup. Also when it is gone since: it comes once.
+/// Marks a queue entry or list post as restored from a backup. It outlives the entry, which is thus restored only once.
 pub(crate) const BROUGHT_BACK: u8 = 51;
 /// Queue entry: its parameters, if it has any (`queue_parameters.rs`).
 pub(crate) const QUEUE_PARAMETERS: u8 = 95;
@@ -121,7 +121,7 @@ pub(crate) const CHUNKS: u8 = 62;
 pub(crate) const LIST_HEAD: u8 = 70;
 /// Post of a list that is being expanded, with its body.
 pub(crate) const LIST_POST: u8 = 71;
-/// What is remembered of an address of a list.
+/// The record of an address of a list.
 pub(crate) const LIST_MEMBER: u8 = 72;
 /// Post of a list that waits for a moderator, with its body.
 pub(crate) const LIST_HELD: u8 = 73;
@@ -147,7 +147,7 @@ pub(crate) const REPORT: u8 = 90;
 
 /// Record of a support desk, by space and key (`desk.rs`).
 pub(crate) const DESK_RECORD: u8 = 100;
-/// Record space: the highest version that it has given.
+/// Record space: the highest version that it has assigned.
 pub(crate) const DESK_SPACE: u8 = 101;
 
 /// Mailbox, in the directory: the password that a user or the support desk set (`credentials.rs`).
@@ -216,18 +216,18 @@ pub(crate) const SHARED_BODY: u8 = 120;
 
 /// Flags of the messages in a block of UIDs (`flag_blocks.rs`).
 pub(crate) const FLAG_BLOCK: u8 = 135;
-/// Digests of a message, by folder, family and UID, for families other than 0 (`digests.rs`). Of this replica alone.
+/// Digests of a message, by folder, family and UID, for families other than 0 (`digests.rs`). Local to the replica.
 pub(crate) const DIGEST_FAMILY: u8 = 136;
-/// Folder: the messages whose digests were computed ahead (`index_ahead.rs`). Of this replica alone.
+/// Folder: the messages whose digests were computed ahead (`index_ahead.rs`). Local to the replica.
 pub(crate) const DIGESTED: u8 = 238;
-/// Present once the derived data of the base has been imported (`derived/`). Of this replica alone.
+/// Present once the derived data of the base has been imported (`derived/`). Local to the replica.
 pub(crate) const DERIVED_LOADED: u8 = 239;
 
 /// Mailbox that is used through JMAP: the head of its history (`email_history.rs`).
 pub(crate) const EMAIL_HISTORY: u8 = 160;
 /// Event of that history, by mailbox, MODSEQ, folder and UID.
 pub(crate) const EMAIL_EVENT: u8 = 161;
-/// The email index of a mailbox (`emails/layout.rs`). Of this replica alone.
+/// The email index of a mailbox (`emails/layout.rs`). Local to the replica.
 pub(crate) const EMAIL_INDEX: u8 = 162;
 
 /// Mailbox, in the directory: its latest move to another partition (`moves/`).
@@ -247,7 +247,7 @@ pub(crate) const MOVE_CLEANUP: u8 = 186;
 /// Outcome of a command from before the end of a move, by mailbox and command id.
 pub(crate) const MOVED_OUTCOME: u8 = 187;
 
-/// Whether records of a tag may be in a group's state. A later version may have others, which mean something that this one cannot know.
+/// Whether this version knows the tag. A later version may store others, whose meaning is unknown here.
 pub(crate) fn is_known(tag: u8) -> bool {
     matches!(
         tag,
@@ -281,13 +281,13 @@ pub(crate) fn is_known(tag: u8) -> bool {
     )
 }
 
-/// Whether a key is this replica's own: not compared with other replicas, and not in snapshots.
+/// Whether a key is local to this replica: not compared with other replicas, and not in snapshots.
 pub(crate) fn is_local(key: &[u8]) -> bool {
     key == [POSITION]
         || matches!(key.first(), Some(&(DIGESTS | DIGEST_FAMILY | EMAIL_INDEX | DIGESTED | DERIVED_LOADED)))
 }
 
-/// The key as it stands in the keyspace.
+/// The key with its space in front.
 pub(crate) fn in_space(space: u32, key: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(4 + key.len());
     out.extend_from_slice(&space.to_be_bytes());
@@ -304,7 +304,7 @@ pub(crate) fn after(prefix: &[u8]) -> Vec<u8> {
             return out;
         }
     }
-    // Only prefixes of 0xff alone come here; none is made of tags below 0xff.
+    // Only a prefix of all 0xff bytes gets here, and tags below 0xff never form one.
     vec![u8::MAX; 5]
 }
 
@@ -342,12 +342,13 @@ pub(crate) fn partition(partition: u32) -> Vec<u8> {
     join(PARTITION, &[&partition.to_be_bytes()])
 }
 
-/// Of [`MAILBOX`], [`FORWARDING`], [`HEAD`] and [`VAULT`], and the prefix of all keys of a mailbox under one tag.
+/// The key for [`MAILBOX`], [`FORWARDING`], [`HEAD`] and [`VAULT`], and the prefix of all keys of a mailbox under one
+/// tag.
 pub(crate) fn mailbox(tag: u8, mailbox: MailboxId) -> Vec<u8> {
     join(tag, &[&mailbox.0.to_be_bytes()])
 }
 
-/// Of [`FOLDER`], [`KEYWORDS`] and [`RESTORE`], and the prefix of all keys of a folder under one tag.
+/// The key for [`FOLDER`], [`KEYWORDS`] and [`RESTORE`], and the prefix of all keys of a folder under one tag.
 pub(crate) fn folder(tag: u8, mailbox: MailboxId, folder: FolderId) -> Vec<u8> {
     join(tag, &[&mailbox.0.to_be_bytes(), &folder.0.to_be_bytes()])
 }
@@ -360,12 +361,12 @@ pub(crate) fn message(mailbox: MailboxId, folder: FolderId, uid: Uid) -> Vec<u8>
     by_uid(MESSAGE, mailbox, folder, uid)
 }
 
-/// Of [`MESSAGE`], [`MARKED`] and [`DIGESTS`].
+/// The key for [`MESSAGE`], [`MARKED`] and [`DIGESTS`].
 pub(crate) fn by_uid(tag: u8, mailbox: MailboxId, folder: FolderId, uid: Uid) -> Vec<u8> {
     join(tag, &[&mailbox.0.to_be_bytes(), &folder.0.to_be_bytes(), &uid.0.to_be_bytes()])
 }
 
-/// Of [`HOLES`].
+/// The key for [`HOLES`].
 pub(crate) fn holes(mailbox: MailboxId, folder: FolderId, block: u32) -> Vec<u8> {
     join(HOLES, &[&mailbox.0.to_be_bytes(), &folder.0.to_be_bytes(), &block.to_be_bytes()])
 }
@@ -382,7 +383,7 @@ pub(crate) fn kept(mailbox: MailboxId, number: u64) -> Vec<u8> {
     join(KEPT, &[&mailbox.0.to_be_bytes(), &number.to_be_bytes()])
 }
 
-/// Of [`CHANGED`] and [`VANISHED`].
+/// The key for [`CHANGED`] and [`VANISHED`].
 pub(crate) fn log(tag: u8, mailbox: MailboxId, folder: FolderId, mod_seq: ModSeq, uid: Uid) -> Vec<u8> {
     join(
         tag,
@@ -402,12 +403,13 @@ pub(crate) fn brought_back(id: QueueId) -> Vec<u8> {
     join(BROUGHT_BACK, &[&id.0.to_be_bytes()])
 }
 
-/// Of [`LIST`], [`LIST_ARCHIVE`], [`LIST_HEAD`] and [`LIST_OPENED`], and the prefix of all keys of a list under one tag.
+/// The key for [`LIST`], [`LIST_ARCHIVE`], [`LIST_HEAD`] and [`LIST_OPENED`], and the prefix of all keys of a list
+/// under one tag.
 pub(crate) fn list(tag: u8, list: ListId) -> Vec<u8> {
     join(tag, &[&list.0.to_be_bytes()])
 }
 
-/// Of [`LIST_POST`] and [`LIST_HELD`].
+/// The key for [`LIST_POST`] and [`LIST_HELD`].
 pub(crate) fn list_post(tag: u8, list: ListId, id: QueueId) -> Vec<u8> {
     join(tag, &[&list.0.to_be_bytes(), &id.0.to_be_bytes()])
 }
@@ -445,7 +447,7 @@ pub(crate) fn last_block(key: &[u8]) -> Option<u32> {
     key.last_chunk::<4>().map(|bytes| u32::from_be_bytes(*bytes))
 }
 
-/// The UID at the end of a key of a message or of what belongs to one.
+/// The UID at the end of a key of a message or of one of its related records.
 pub(crate) fn last_uid(key: &[u8]) -> Option<Uid> {
     key.last_chunk::<4>().map(|bytes| Uid(u32::from_be_bytes(*bytes)))
 }
@@ -465,7 +467,7 @@ mod tests {
         assert_eq!(after(&[1, 0xff, 0xff]), vec![2]);
     }
 
-    /// The tags stand in this file, each in a line. One that is missing there would make backups that nobody can load.
+    /// Reads the tags from this file, one per line. A tag that `is_known` lacks would make backups unloadable.
     #[test]
     fn every_tag_is_known_and_no_other() {
         let tag = |line: &str| {

@@ -2,7 +2,7 @@
 //!
 //! Deterministic: no clock, no randomness, no I/O but its index (fjall). Time and ids arrive inside commands, so
 //! replicas that applied the same log hold the same state. Group 0 holds the directory; every other group holds the
-//! mailboxes and queue entries of one partition. Message bodies stay in the journal: the index keeps where they lie.
+//! mailboxes and queue entries of one partition. Message bodies stay in the journal: the index holds their locations.
 //! It knows neither Raft nor a socket.
 //!
 //! Identifiers, records, commands and queries are defined in [`quorumail_model`] and re-exported here.

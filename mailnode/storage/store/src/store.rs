@@ -1,10 +1,10 @@
 //! The store: all groups of a node over one index.
 //!
-//! Every batch of commands is one atomic batch of the index, together with the position in the log that it reached,
-//! so after a crash the index holds exactly what some prefix of the log makes of it: fjall frames a batch with its
-//! length and a checksum in its one journal, drops an incomplete one with all after it, and writes memtables out
-//! between batches. A batch is not synced: that is what [`Store::checkpoint`] does, and what is lost after it is applied
-//! again from the log. See `recovery.rs` for what a power failure may leave.
+//! Every batch of commands is one atomic batch of the index, together with the position in the log that it reached, so
+//! after a crash the index holds exactly the result of some prefix of the log: fjall frames a batch with its length and
+//! a checksum in its one journal, drops an incomplete one with all after it, and writes memtables out between batches.
+//! A batch is not synced: that is what [`Store::checkpoint`] does, and what is lost after it is applied again from the
+//! log. See `recovery.rs` for what a power failure may leave.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -42,10 +42,10 @@ use crate::{
     queries::answers::{self, FromIndex},
 };
 
-/// Format of the index; a later one is refused at start. Backups hold records of the index as they are: a new format of these is one
-/// of backups too.
+/// Format of the index; a later one is refused at start. Backups hold records of the index as they are: a new format of
+/// these is one of backups too.
 pub const STATE_FORMAT: u32 = 5;
-/// Changes a subscriber may lie behind; one that is further behind is told so and looks at everything.
+/// How many changes a subscriber may lag. One that lags further gets an error and must reread everything.
 const CHANGES_KEPT: usize = 4096;
 /// Keys removed in one batch while the space of an old state is cleared.
 const CLEAR_BATCH: usize = 10_000;
@@ -63,35 +63,35 @@ pub struct LogCommand {
     pub offset: u32,
 }
 
-/// What changed in a committed batch, for those who watch. A receiver that lagged must look at all it watches.
+/// A change in a committed batch, for subscribers. A receiver that has lagged must reread everything that it watches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Change {
-    /// Messages of a folder came, changed or went.
+    /// Messages of a folder were added, changed or removed.
     Folder {
-        /// Which group.
+        /// The number of the group.
         group: u32,
-        /// Whose.
+        /// The mailbox that changed.
         mailbox: MailboxId,
-        /// Which folder.
+        /// The folder that changed.
         folder: FolderId,
     },
-    /// Folders of a mailbox came, went, or were renamed or subscribed.
+    /// Folders of a mailbox were created, deleted, renamed or subscribed.
     FolderList {
-        /// Which group.
+        /// The number of the group.
         group: u32,
-        /// Whose.
+        /// The mailbox that changed.
         mailbox: MailboxId,
     },
-    /// Entries of a group's queue came, changed or went.
+    /// Entries of a group's queue were added, changed or removed.
     Queue {
-        /// Which group.
+        /// The number of the group.
         group: u32,
     },
     /// Domains or mailboxes of the directory changed.
     Directory,
     /// A snapshot replaced a group's state: everything may have changed.
     Group {
-        /// Which group.
+        /// The number of the group.
         group: u32,
     },
 }
@@ -99,11 +99,11 @@ pub enum Change {
 /// One group of the store.
 pub(crate) struct Group {
     pub(crate) number: u32,
-    /// The space of its keys. Held while a batch is applied, so there is one writer a group.
+    /// The space of its keys. Held while a batch is applied, so there is one writer per group.
     pub(crate) space: Mutex<u32>,
-    /// Changed together with the index: whoever holds it sees both agree.
+    /// Write-locked while the index is changed, so a holder of the lock sees both in agreement.
     pub(crate) queue: RwLock<QueueIndex>,
-    /// Whether changes of its bodies are followed in [`Inner::live`]. Set while `space` is held.
+    /// Whether changes of its bodies are tracked in [`Inner::live`]. Set while `space` is held.
     pub(crate) is_counted: AtomicBool,
 }
 
@@ -125,7 +125,7 @@ pub(crate) struct Inner {
     pub(crate) dropped_early: Mutex<BTreeMap<(u32, MailboxId), u64>>,
     groups: RwLock<HashMap<u32, Arc<Group>>>,
     last_space: Mutex<u32>,
-    /// Held while a checkpoint is made.
+    /// Held while a checkpoint is written.
     checkpoint: Mutex<()>,
     /// Whether something was applied since the last one.
     dirty: AtomicBool,
@@ -189,20 +189,20 @@ impl Store {
         Ok(store)
     }
 
-    /// How digests are computed, from now on; told once. Until then none can be asked for.
+    /// Sets how digests are computed, once. Until then, requests for digests fail.
     pub fn digest_with(&self, digests: Arc<dyn Digests>) {
-        // Told again: the first one stays.
+        // A second call keeps the first implementation.
         let _ = self.0.digests.set(digests);
     }
 
-    /// What was given as `position` with the last batch that the group holds; none when it holds nothing.
+    /// The `position` that was stored with the group's last batch; `None` if the group is empty.
     pub fn position(&self, group: u32) -> Result<Option<Vec<u8>>, StoreError> {
         let Some(view) = self.view(group)? else { return Ok(None) };
         Ok(view.get(&[keys::POSITION])?.map(|value| value.to_vec()))
     }
 
-    /// As [`Store::apply_at_levels`] at the lowest format level, for commands whose level is not known, such as archived
-    /// ones. Only the encoding of records depends on the level, and records that have tagged fields keep them.
+    /// As [`Store::apply_at_levels`] at the lowest format level, for commands whose level is not known, such as
+    /// archived ones. Only the encoding of records depends on the level, and records that have tagged fields keep them.
     pub fn apply(
         &self,
         group: u32,
@@ -267,15 +267,16 @@ impl Store {
         self.try_query(group, query).unwrap_or_else(|error| failed(group, &error))
     }
 
-    /// When the next attempt of an entry in a group's queue is due, as the replica here has it; none while all wait for a
-    /// person, or there are none. From memory, however long the queue is.
+    /// The earliest next attempt in this replica of a group's queue; `None` if the queue is empty or all entries wait
+    /// for an administrator. Reads only memory, however long the queue is.
     pub fn next_due(&self, group: u32) -> Option<Timestamp> {
         let group = self.0.groups.read().get(&group).cloned()?;
         group.queue.read().next_due()
     }
 
-    /// Recipients in a group's queue whose mailbox here is full, and the arrival of the oldest entry with one, as the replica here has it.
-    /// [`Query::QueueCounts`] leaves them out: they wait for the owner of their mailbox. From memory.
+    /// Recipients in a group's queue whose mailbox here is full, and the arrival of the oldest entry with one, as the
+    /// replica here has it. [`Query::QueueCounts`] leaves them out: they wait for the owner of their mailbox. From
+    /// memory.
     pub fn over_quota(&self, group: u32) -> (u64, Option<Timestamp>) {
         let group = self.0.groups.read().get(&group).cloned();
         group.map_or((0, None), |group| group.queue.read().over_quota())
@@ -309,7 +310,7 @@ impl Store {
         Ok(reply)
     }
 
-    /// Keeps digests of the messages that are still there: what applies commands waits meanwhile, so that none outlives its
+    /// Stores the digests of the messages that still exist. Commands wait meanwhile, so that no digest outlives its
     /// message.
     fn keep_digests(
         &self,
@@ -320,11 +321,11 @@ impl Store {
     ) -> Result<(), StoreError> {
         let space = group.space.lock();
         if *space != seen.space {
-            // A snapshot has replaced what was read.
+            // A snapshot has replaced the state that was read.
             return Ok(());
         }
         let mut batch = Batch::default();
-        // An expunge changes the folder's record: while that is as it was read, all messages are still there.
+        // An expunge changes the folder's record, so if that is unchanged, all messages still exist.
         let record = keys::folder(keys::FOLDER, mailbox, folder);
         let unchanged = self.0.index.get(&keys::in_space(*space, &record))? == seen.get(&record)?;
         let has_base = seen.get(&[keys::BASE])?.is_some();
@@ -401,7 +402,7 @@ impl Store {
         self.0.directory.clone()
     }
 
-    /// Tells of changes as they are committed, from now on.
+    /// Subscribes to the changes that are committed from now on.
     pub fn subscribe(&self) -> broadcast::Receiver<Change> {
         self.0.changes.subscribe()
     }
@@ -421,8 +422,8 @@ impl Store {
         self.0.dirty.store(true, Ordering::Release);
     }
 
-    /// Fingerprint of a group's logical state: equal on replicas that applied the same log. Where bodies lie does not
-    /// count, how long they are does. Reads the whole group.
+    /// Fingerprint of a group's logical state: equal on replicas that applied the same log. The lengths of bodies
+    /// count, but their locations do not. Reads the whole group.
     pub fn fingerprint(&self, group: u32) -> Result<[u8; 32], StoreError> {
         let mut hasher = blake3::Hasher::new();
         if let Some(view) = self.view(group)? {
@@ -430,7 +431,7 @@ impl Store {
                 if keys::is_local(key) {
                     return Ok(ControlFlow::Continue(()));
                 }
-                // Where a body lies is not part of the state.
+                // A body's location is not part of the state.
                 let value = match key.first() {
                     Some(&keys::BODY) => &value[..value.len() - BodyState::split(value)?.1.len()],
                     _ => value,
@@ -443,7 +444,7 @@ impl Store {
         Ok(*hasher.finalize().as_bytes())
     }
 
-    /// Tells subscribers, each change once a batch.
+    /// Notifies subscribers, once per batch for each change.
     pub(crate) fn announce(&self, changes: Vec<Change>) {
         let mut told = std::collections::HashSet::with_capacity(changes.len());
         for change in changes {
@@ -454,7 +455,7 @@ impl Store {
         }
     }
 
-    /// The group's state at this instant; none when it holds nothing.
+    /// The group's state at this instant; `None` if it holds nothing.
     pub(crate) fn view(&self, group: u32) -> Result<Option<SnapshotView<'_>>, StoreError> {
         let snapshot = self.0.index.snapshot();
         let space = snapshot.get(&keys::in_space(keys::ROOT, &keys::root_group(group)))?;
@@ -474,7 +475,7 @@ impl Store {
         self.0.groups.read().get(&number).cloned()
     }
 
-    /// The group, made when it is new.
+    /// The group, which is created if it is new.
     pub(crate) fn group(&self, number: u32) -> Result<Arc<Group>, StoreError> {
         if let Some(group) = self.0.groups.read().get(&number) {
             return Ok(Arc::clone(group));
@@ -509,7 +510,7 @@ impl Store {
         }
         self.committed();
         self.checkpoint()?;
-        // Whoever is about to count it finds that done.
+        // Also keeps a concurrent count from adding the removed group.
         if group.is_counted.swap(true, Ordering::Relaxed) {
             let view = SnapshotView { snapshot: self.0.index.snapshot(), space: *space };
             self.count_live(&view, false)?;
@@ -565,7 +566,7 @@ impl Store {
         }
     }
 
-    /// Builds what is kept in memory, and clears what an interrupted installation left.
+    /// Builds the in-memory state, and clears the spaces that interrupted installations left.
     fn load_groups(&self) -> Result<(), StoreError> {
         let mut spaces = HashMap::new();
         let prefix = keys::in_space(keys::ROOT, &[keys::ROOT_GROUP]);
@@ -606,7 +607,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Builds the directory or the queue index of a group anew from the index.
+    /// Rebuilds a group's in-memory directory or queue index.
     pub(crate) fn load_memory(&self, group: u32) -> Result<(), StoreError> {
         let Some(view) = self.view(group)? else { return Ok(()) };
         if group == 0 {
@@ -641,7 +642,7 @@ fn space_number(value: &[u8]) -> Result<u32, StoreError> {
 }
 
 impl LogCommand {
-    /// Where the last `len` bytes of the command lie: its body.
+    /// The location of the command's last `len` bytes, which are its body.
     pub(crate) fn body(&self, len: usize) -> Option<BodyRef> {
         let start = self.command.len().checked_sub(len)?;
         let offset = self.offset.checked_add(u32::try_from(start).ok()?)?;

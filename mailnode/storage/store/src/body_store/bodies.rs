@@ -1,14 +1,13 @@
-//! Where message bodies lie. The index keeps references; the bytes stay in the node's journal.
+//! The locations of message bodies. The index holds references; the bytes stay in the node's journal.
 
 use bytes::Bytes;
 use quorumail_journal::{Class, Journal, Position, Record, RecordInfo, StreamId};
 
 use crate::{BodyId, BodyRecord, Segment, Segments};
 
-/// The stream of bodies that came in snapshots: they belong to no log, and whoever reads the journal for the logs
-/// passes over them.
+/// The journal stream of bodies that were stored outside the log, for example from snapshots. Log replay skips it.
 pub const KEPT_BODIES: StreamId = StreamId(u32::MAX);
-/// Longest body that is kept, in bytes; the longest record of a journal with the usual limits.
+/// The longest kept body in bytes: the longest record of a journal with the default limits.
 const MAX_KEPT_BODY: usize = 96 << 20;
 
 /// Bytes inside a record of this node's journal. Local to a replica: never part of what replicas compare.
@@ -22,7 +21,7 @@ pub struct BodyRef {
     pub len: u32,
 }
 
-/// What stands in front of a kept body in its record.
+/// The header of a kept body's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct KeptHead {
     pub(crate) group: u32,
@@ -57,16 +56,16 @@ impl KeptHead {
 
 /// Reads and keeps message bodies. Calls block on disk.
 pub trait Bodies: Send + Sync {
-    /// The body, or its first `prefix` bytes. The error tells people what could not be read.
+    /// The body, or its first `prefix` bytes. The error describes what could not be read.
     fn read(&self, body: BodyRef, prefix: Option<u32>) -> Result<Bytes, String>;
 
-    /// Keeps bodies of a group that arrived in a snapshot, and not in the log; they are durable on return. References are
-    /// in the order of the bodies.
+    /// Keeps bodies of a group that arrived in a snapshot, and not in the log; they are durable on return. References
+    /// are in the order of the bodies.
     fn keep(&self, group: u32, bodies: Vec<(BodyId, Bytes)>) -> Result<Vec<BodyRef>, String>;
 }
 
-/// Tells from the first bytes of a record of a log which log index the command in it has: none when it carries no
-/// command. The error says in words what is not understood.
+/// Decodes the log index of the command in a log record from the record's first bytes; `None` if it carries no command.
+/// The error says why the bytes cannot be decoded.
 pub type CommandIndex = fn(&[u8]) -> Result<Option<u64>, String>;
 
 /// Bodies in the node's journal.
@@ -119,7 +118,8 @@ impl Bodies for JournalBodies {
         let len = prefix.map_or(body.len, |prefix| prefix.min(body.len));
         let bytes =
             self.journal.read_range(body.record, body.offset, len).map_err(|error| error.to_string())?;
-        // A slice keeps its whole record in memory: not for the headers of large messages.
+        // A slice would keep the whole record in memory, so short prefixes, such as the headers of large messages, are
+        // copied.
         Ok(if len < body.record.len / 2 { Bytes::copy_from_slice(&bytes) } else { bytes })
     }
 

@@ -1,8 +1,8 @@
-//! The bodies of a group: how often each is used, and where this replica keeps it.
+//! The bodies of a group: their reference counts, and their locations on this replica.
 //!
-//! Messages and queue entries name a body by [`BodyId`], which is the same on all replicas; one entry of this table
-//! tells where it lies, so that compaction moves a body by changing one value. The number of references, the length, the
-//! hash and the parts are replicated; where the bytes lie is this replica's own affair.
+//! Messages and queue entries refer to a body by its [`BodyId`], which is the same on all replicas. One entry of this
+//! table holds its location, so compaction moves a body by changing one value. The reference count, the length, the
+//! hash and the parts are replicated; the location is local to the replica.
 
 use std::ops::Range;
 
@@ -20,14 +20,14 @@ use crate::{
 /// The first byte of a value that starts with a hash. Without one, it starts with the references, which are never zero.
 const HASHED: u8 = 0;
 
-/// What replicas agree on.
+/// The replicated part of an entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BodyState {
-    /// Messages, queue entries and bodies that this one is part of; never zero in the table.
+    /// The number of messages, queue entries and composite bodies that refer to it; never zero in the table.
     pub(crate) references: u64,
     /// Length in bytes.
     pub(crate) len: u32,
-    /// The bodies that it consists of, in order; empty when it lies in a record itself.
+    /// The bodies that it consists of, in order; empty if it is stored as one piece.
     pub(crate) parts: Vec<BodyId>,
     /// `None` if it has parts, or was stored below [`HISTORY_LEVEL`](crate::HISTORY_LEVEL) and has not been hashed yet.
     #[serde(skip)]
@@ -38,11 +38,11 @@ pub(crate) struct BodyState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BodyEntry {
     pub(crate) state: BodyState,
-    /// The record that holds it; none when it consists of parts or is remote.
+    /// The record that holds it; `None` if it consists of parts or is remote.
     pub(crate) place: Option<BodyRef>,
 }
 
-/// A body that a command brought.
+/// A body that arrived with a command.
 #[derive(Debug, Clone)]
 pub(crate) struct Arrived {
     pub(crate) id: BodyId,
@@ -118,7 +118,7 @@ impl BodyEntry {
     }
 }
 
-/// The entry of a body; none when nothing refers to it.
+/// The entry of a body; `None` if nothing refers to it.
 pub(crate) fn find<V: View>(view: &V, id: BodyId) -> Result<Option<BodyEntry>, StoreError> {
     view.get(&keys::body(id))?.map(|value| BodyEntry::decode(&value)).transpose()
 }
@@ -128,7 +128,7 @@ pub(crate) fn named<V: View>(view: &V, id: BodyId) -> Result<BodyEntry, StoreErr
     find(view, id)?.ok_or(StoreError::Damaged("a referenced body is not in the table"))
 }
 
-/// Enters a body with its first reference, unless it brings one.
+/// Inserts a body with its first reference, unless it is already in the table.
 pub(crate) fn add(txn: &mut Txn<'_>, arrived: &Arrived) {
     let (parts, place) = match &arrived.content {
         Content::Record(place) => (Vec::new(), Some(*place)),
@@ -136,17 +136,17 @@ pub(crate) fn add(txn: &mut Txn<'_>, arrived: &Arrived) {
         Content::Entered => return,
     };
     if let Some(place) = place {
-        txn.effects.bodies.push(LiveChange { record: place.record, came: true });
+        txn.effects.bodies.push(LiveChange { record: place.record, is_added: true });
     }
     let hash = place.and(txn.body.as_deref()).map(body_hashes::hash_body);
     let state = BodyState { references: 1, len: arrived.len, parts, hash };
     txn.put(keys::body(arrived.id), BodyEntry { state, place }.encode());
 }
 
-/// Lets a body go that came with a command and is not wanted.
+/// Discards a body that arrived with a command and is not needed.
 pub(crate) fn forget(txn: &mut Txn<'_>, arrived: Arrived) -> Result<(), Stop> {
     match arrived.content {
-        // Never entered.
+        // It was never inserted.
         Content::Record(_) => Ok(()),
         Content::Parts(parts) => parts.into_iter().try_for_each(|part| release(txn, part)),
         Content::Entered => release(txn, arrived.id),
@@ -225,7 +225,7 @@ pub(crate) fn read<V: View>(
     Ok(Ok(whole.freeze()))
 }
 
-/// One more reference.
+/// Adds a reference.
 pub(crate) fn retain(txn: &mut Txn<'_>, id: BodyId) -> Result<(), Stop> {
     let mut entry = named(txn, id)?;
     entry.state.references += 1;
@@ -233,14 +233,14 @@ pub(crate) fn retain(txn: &mut Txn<'_>, id: BodyId) -> Result<(), Stop> {
     Ok(())
 }
 
-/// One reference less; the body goes with the last one.
+/// Drops a reference, and removes the body with the last one.
 pub(crate) fn release(txn: &mut Txn<'_>, id: BodyId) -> Result<(), Stop> {
     let mut entry = named(txn, id)?;
     entry.state.references =
         entry.state.references.checked_sub(1).expect("a body in the table has a reference");
     if entry.state.references == 0 {
         if let Some(place) = entry.place {
-            txn.effects.bodies.push(LiveChange { record: place.record, came: false });
+            txn.effects.bodies.push(LiveChange { record: place.record, is_added: false });
         }
         txn.remove(keys::body(id));
         for part in entry.state.parts {

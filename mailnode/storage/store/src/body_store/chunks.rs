@@ -1,8 +1,8 @@
-//! Bodies that come in chunks before their command. So a large message is many small entries of the log: no step of
-//! replication is long, and smaller commands pass between.
+//! Bodies that are uploaded in chunks before their command. A large message thus becomes many small log entries: no
+//! replication step is long, and smaller commands can interleave.
 //!
-//! A chunk is a body of its own, held by an entry of this table until the command that names the upload is applied: its
-//! body then consists of the chunks. What is never claimed is dropped an hour later by the janitor.
+//! A chunk is a body of its own. An entry of this table refers to it until the command that names the upload is
+//! applied, whose body then consists of the chunks. The janitor drops unclaimed chunks after an hour.
 //!
 //! A user's upload stays in this table for longer, under the number [`KEPT`].
 
@@ -28,7 +28,7 @@ pub(crate) const MAX_CHUNKS: u32 = 1024;
 /// The number of a chunk that is kept for reading. Such chunks do not count towards [`MAX_WAITING`], so that users'
 /// uploads cannot keep large messages out.
 const KEPT: u32 = u32::MAX;
-/// Chunks that one command drops at most; the janitor comes again.
+/// The most chunks that one command drops; the janitor repeats it.
 const DROP_AT_ONCE: usize = 1024;
 
 /// A chunk that waits to be claimed.
@@ -36,11 +36,11 @@ const DROP_AT_ONCE: usize = 1024;
 pub(crate) struct Chunk {
     pub(crate) body: BodyId,
     pub(crate) len: u32,
-    /// When it came, by the proposer's clock.
+    /// When it arrived, by the proposer's clock.
     pub(crate) at: Timestamp,
 }
 
-/// Adds a chunk to an upload; one that is there already stays.
+/// Adds a chunk to an upload. An existing chunk with that number is kept.
 pub(crate) fn add(
     txn: &mut Txn<'_>,
     upload: UploadId,
@@ -63,7 +63,7 @@ pub(crate) fn add(
     Ok(Applied::Done)
 }
 
-/// Makes one body of an upload's chunks. Their references go over to it; further chunks of the upload go.
+/// Combines an upload's chunks into one body, which takes over their references. Any further chunks are dropped.
 pub(crate) fn take(txn: &mut Txn<'_>, id: BodyId, upload: UploadId, chunks: u32) -> Result<Arrived, Stop> {
     if chunks == 0 || chunks > MAX_CHUNKS {
         return Err(Refusal::Invalid(format!("an upload has 1 to {MAX_CHUNKS} chunks")).into());
@@ -79,7 +79,7 @@ pub(crate) fn take(txn: &mut Txn<'_>, id: BodyId, upload: UploadId, chunks: u32)
     Ok(Arrived { id, len, content: Content::Parts(parts) })
 }
 
-/// The first chunk of an upload as a body of its own. Further chunks of the upload go.
+/// The first chunk of an upload as a body of its own. Any further chunks are dropped.
 pub(crate) fn take_first(txn: &mut Txn<'_>, upload: UploadId) -> Result<Arrived, Stop> {
     let chunk = claim(txn, upload, 0)?;
     discard(txn, upload)?;
@@ -126,7 +126,7 @@ pub(crate) fn is_waiting(key: &[u8]) -> bool {
     !key.ends_with(&KEPT.to_be_bytes())
 }
 
-/// Takes a chunk out of the table; the reference to its body is the caller's.
+/// Removes a chunk from the table; the caller takes over the reference to its body.
 fn claim(txn: &mut Txn<'_>, upload: UploadId, number: u32) -> Result<Chunk, Stop> {
     let key = keys::chunk(upload, number);
     let value = txn.get(&key)?.ok_or(Refusal::Incomplete)?;
@@ -140,7 +140,7 @@ pub(crate) fn discard(txn: &mut Txn<'_>, upload: UploadId) -> Result<(), Stop> {
     drop_where(txn, &keys::upload(upload), usize::MAX, |_| true)
 }
 
-/// Drops chunks that came before an instant, a bounded number at a time.
+/// Drops chunks that arrived before a time, a bounded number at a time.
 pub(crate) fn drop_before(txn: &mut Txn<'_>, before: Timestamp) -> Result<Applied, Stop> {
     drop_where(txn, &[keys::CHUNK], DROP_AT_ONCE, |chunk| chunk.at < before)?;
     Ok(Applied::Done)
@@ -176,8 +176,7 @@ pub(crate) fn waiting<V: View>(view: &V) -> Result<u64, StoreError> {
 }
 
 impl Store {
-    /// Whether chunks wait in a group that came before an instant: [`Op::DropChunks`](crate::Op::DropChunks) would drop
-    /// them.
+    /// Whether a group has chunks from before this time, which [`Op::DropChunks`](crate::Op::DropChunks) would drop.
     pub fn has_uploads_before(&self, group: u32, before: Timestamp) -> Result<bool, StoreError> {
         let Some(view) = self.view(group)? else { return Ok(false) };
         let mut found = false;

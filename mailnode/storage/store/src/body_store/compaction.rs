@@ -1,19 +1,20 @@
-//! Gives back the disk space of bodies that nothing refers to any more.
+//! Reclaims the disk space of unreferenced bodies.
 //!
-//! Bodies lie in the journal's segments among dead ones. One segment at a time: the bodies in it that are still referred
-//! to are copied into kept segments, the table of bodies is pointed to the copies, the index is made durable, and once
-//! nobody reads by an older state of it, the segment is given back. Whatever crash comes between, the durable index
-//! points to bodies that are there: copies that it does not know yet are dead bytes of their segment.
+//! Live and dead bodies share the journal's segments. Compaction handles one segment at a time: it copies the live
+//! bodies into kept segments, points the body table at the copies, and checkpoints the index. Once no reader uses an
+//! older state of the index, the segment is recycled. After a crash at any point, the durable index refers to bodies
+//! that exist; copies that it does not know yet are dead bytes in their segment.
 //!
-//! # What it costs
-//! A segment with a dead share of `d` costs `(1 - d) / d` bytes of copying for each byte that it gives back. At the default
-//! threshold of a half, one byte written for each given back. If all mail is deleted in the end, as many bytes are given back as
-//! were accepted, and copying would double what is written. So the threshold alone is no bound, and there is a second
-//! rule: copies may take [`WRITE_BUDGET`] bytes for each byte appended to the journal, which keeps all writing below 1.2
-//! bytes a byte (the rest is for records' headers and the index). Segments are taken deadest first, so that a budget that
-//! is too small for all goes where it gives back most: with uniform deletion of everything, a segment waits until about
-//! 87 % of it is dead. Segments without any live byte cost nothing and go at once. When the disk is nearly full, space
-//! matters more than writing and neither rule holds.
+//! # Cost
+//! A segment with a dead share of `d` costs `(1 - d) / d` bytes of copying for each reclaimed byte: one for one at the
+//! default threshold of a half. If all mail is eventually deleted, as many bytes are reclaimed as were accepted, and
+//! copying would double the writes. So the threshold alone is no bound, and a second rule applies: copies may take
+//! [`WRITE_BUDGET`] bytes for each byte appended to the journal. That keeps write amplification below 1.2 (the rest is
+//! for record headers and the index).
+//!
+//! The segments with the largest dead share go first, so that a small budget reclaims the most: with uniform deletion
+//! of everything, a segment waits until about 87 % of it is dead. Segments without live bytes cost nothing and are
+//! recycled at once. When the disk is nearly full, space matters more than writes, and neither rule applies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,18 +43,18 @@ use crate::{
 
 /// Bytes that may be copied for each byte appended to the journal.
 pub const WRITE_BUDGET: f64 = 0.15;
-/// Unused budget that is saved up, in bytes: for a node that is busy by day and has its mail deleted by night.
-const MAX_SAVED: u64 = 4 << 30;
-/// Budget at start, in bytes: what was saved is not remembered over a restart.
-const FIRST_SAVED: u64 = 256 << 20;
+/// The most unused budget that accumulates, in bytes: for a node that is busy by day and has its mail deleted by night.
+const MAX_SAVED_BUDGET: u64 = 4 << 30;
+/// The budget at start, in bytes; the accumulated budget does not survive a restart.
+const INITIAL_BUDGET: u64 = 256 << 20;
 /// Bodies copied in one step, in bytes; a longer one goes alone.
 const COPY_BYTES: u64 = 4 << 20;
 /// Dead share from which a segment is compacted when the disk is nearly full.
 const URGENT_DEAD_SHARE: f64 = 0.05;
-/// Segments that wait for readers of an older state; no more are compacted while there are so many.
+/// The most segments that may wait for readers of an older state. Compaction pauses at this number.
 const MAX_RETIRED: usize = 64;
 
-/// A segment of the journal that the logs do not need: what is wanted in it are bodies.
+/// A journal segment that no log needs, so that only its bodies matter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Segment {
     /// Its number.
@@ -65,15 +66,15 @@ pub struct Segment {
 /// A record that may hold a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BodyRecord {
-    /// Where it lies.
+    /// The record's position in the journal.
     pub record: Position,
-    /// Of which group.
+    /// The number of its group.
     pub group: u32,
     /// The body, if the command brought one.
     pub body: BodyId,
 }
 
-/// What compaction needs of the journal. Calls block on disk; errors are in words.
+/// The journal operations that compaction needs. Calls block on disk; errors are messages.
 pub trait Segments: Send + Sync {
     /// Sealed segments that no log needs.
     fn sealed(&self) -> Vec<Segment>;
@@ -81,11 +82,11 @@ pub trait Segments: Send + Sync {
     /// The records of a segment that may hold bodies.
     fn records(&self, segment: u64) -> Result<Vec<BodyRecord>, String>;
 
-    /// Gives a segment back; the caller vouches that nothing refers to it.
+    /// Frees a segment. The caller guarantees that nothing refers to it.
     fn recycle(&self, segment: u64) -> Result<(), String>;
 }
 
-/// Which segments are worth it.
+/// Decides which segments are worth compacting.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CompactionPolicy {
     /// Share of a segment that must be dead, above 0 and at most 1.
@@ -98,10 +99,10 @@ impl Default for CompactionPolicy {
     }
 }
 
-/// What one step did.
+/// The result of one step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Compacted {
-    /// Segments given back.
+    /// Segments recycled.
     pub reclaimed_segments: u64,
     /// Their bytes.
     pub reclaimed_bytes: u64,
@@ -109,25 +110,25 @@ pub struct Compacted {
     pub compacted_segments: u64,
     /// Bodies moved.
     pub moved_bodies: u64,
-    /// Bytes copied for it.
+    /// Bytes copied to move them.
     pub moved_bytes: u64,
 }
 
-/// What is live of the journal, and what compaction could give back.
+/// The live bytes in the journal, and those that compaction could reclaim.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Space {
-    /// Bytes of records with bodies that are referred to, in all segments. Too low until all groups were counted.
+    /// Bytes of records with referenced bodies, in all segments. Too low until all groups have been counted.
     pub live_bytes: u64,
     /// Dead bytes in segments that no log needs.
     pub dead_bytes: u64,
 }
 
-/// Compacts the bodies of a store; there is one for each.
+/// Compacts the bodies of a store. Each store has one compactor.
 pub struct Compactor {
     store: Store,
     segments: Arc<dyn Segments>,
     policy: CompactionPolicy,
-    /// Bodies were moved away from these; they wait until readers are past the horizon.
+    /// Compacted segments, which wait until all readers are past their horizon.
     retired: BTreeMap<u64, Retired>,
     /// Segments with a live body that cannot be read. They stay as they are until it has been repaired.
     damaged: BTreeSet<u64>,
@@ -138,19 +139,19 @@ pub struct Compactor {
 #[derive(Debug)]
 struct Budget {
     saved: u64,
-    /// Appended to the journal when it was last looked at.
+    /// The journal's appended bytes at the last update.
     appended: Option<u64>,
 }
 
 impl Budget {
     fn new() -> Self {
-        Self { saved: FIRST_SAVED, appended: None }
+        Self { saved: INITIAL_BUDGET, appended: None }
     }
 
-    /// Grows with what was appended so far.
+    /// Adds the budget for the bytes that were appended since the last call.
     fn grow(&mut self, appended: u64) {
         let since = self.appended.replace(appended).map_or(0, |before| appended.saturating_sub(before));
-        self.saved = self.saved.saturating_add((since as f64 * WRITE_BUDGET) as u64).min(MAX_SAVED);
+        self.saved = self.saved.saturating_add((since as f64 * WRITE_BUDGET) as u64).min(MAX_SAVED_BUDGET);
     }
 
     fn spend(&mut self, bytes: u64) {
@@ -185,12 +186,13 @@ impl Compactor {
         }
     }
 
-    /// Gives back what can be given back, and compacts at most one segment. `appended_bytes` is what was appended to the
-    /// journal so far, by which the budget grows; `is_urgent` says that the disk is nearly full. `pace` is called with
-    /// the number of bytes after each copy: it may wait, or break off.
+    /// Recycles the segments that are ready, and compacts at most one. `appended_bytes` is the total appended to the
+    /// journal, from which the budget grows; `is_urgent` means that the disk is nearly full. `pace` is called with the
+    /// number of bytes after each copy, and may sleep or stop the step.
     ///
     /// # Errors
-    /// When the index or the journal fails. A body that cannot be read is no error: it is logged, and its segment stays.
+    /// When the index or the journal fails. A body that cannot be read is no error: it is logged, and its segment
+    /// stays.
     pub fn step(
         &mut self,
         appended_bytes: u64,
@@ -214,7 +216,7 @@ impl Compactor {
         Ok(done)
     }
 
-    /// What there is to give back.
+    /// The live and the reclaimable bytes.
     pub fn space(&self) -> Space {
         let live = &self.store.0.live;
         let dead = |segment: &Segment| match self.retired.contains_key(&segment.number) {
@@ -224,12 +226,12 @@ impl Compactor {
         Space { live_bytes: live.total(), dead_bytes: self.segments.sealed().iter().map(dead).sum() }
     }
 
-    /// Looks at segments again in which a body could not be read.
+    /// Retries the segments in which a body could not be read.
     pub fn forget_damage(&mut self) {
         self.damaged.clear();
     }
 
-    /// The deadest segment that the policy and the budget allow.
+    /// The segment with the largest dead share that the policy and the budget allow.
     fn choose(&self, is_urgent: bool) -> Option<Segment> {
         let wanted = if is_urgent { URGENT_DEAD_SHARE } else { self.policy.dead_share };
         let live_of = |segment: &Segment| self.store.0.live.of(segment.number);
@@ -281,7 +283,7 @@ impl Compactor {
                 return Ok(());
             }
         }
-        // Counted another way, the same must come out: a body that the records do not tell of would be lost.
+        // Cross-check with the live byte count: a body that the segment's records do not list would be lost.
         let left = self.store.0.live.of(segment.number);
         if left != 0 {
             let segment = segment.number;
@@ -293,7 +295,7 @@ impl Compactor {
             self.damaged.insert(segment);
             return Ok(());
         }
-        // What was found dead, and that the others lie elsewhere now, must not be undone by a crash.
+        // A crash must undo neither the deletion of the dead bodies nor the new locations of the live ones.
         if !mutation::is(Mutation::RecycleBeforeCheckpoint) {
             self.store.checkpoint()?;
         }
@@ -303,7 +305,7 @@ impl Compactor {
         Ok(())
     }
 
-    /// Copies bodies and points the table to the copies; none when one cannot be read.
+    /// Copies bodies and points the table to the copies; `None` if one cannot be read.
     fn copy(&mut self, segment: u64, live: &[Live]) -> Result<Option<u64>, StoreError> {
         let mut read = Vec::with_capacity(live.len());
         for one in live {
@@ -311,7 +313,7 @@ impl Compactor {
                 Ok(bytes) => read.push(bytes),
                 Err(reason) => {
                     let Live { group, body, .. } = *one;
-                    // It may have gone since it was found live.
+                    // It may have been deleted or moved since it was found live.
                     if self.store.place_of(group, body)? != Some(one.place) {
                         read.push(Bytes::new());
                         continue;
@@ -339,7 +341,7 @@ impl Compactor {
         Ok(Some(bytes))
     }
 
-    /// Gives back the segments that nobody can be reading any more.
+    /// Recycles the segments that no reader can still be using.
     fn reclaim(&mut self, done: &mut Compacted) -> Result<(), StoreError> {
         let readers = &self.store.0.readers;
         let free: Vec<(u64, Retired)> = self
@@ -359,7 +361,7 @@ impl Compactor {
 }
 
 impl Store {
-    /// Counts the live bytes of groups for which that was not done since the start.
+    /// Counts the live bytes of the groups that have not been counted since the start.
     fn count_bodies(&self) -> Result<(), StoreError> {
         for group in self.groups() {
             let view = {
@@ -374,17 +376,17 @@ impl Store {
         Ok(())
     }
 
-    /// Adds what a state holds to the live bytes, or takes it off.
-    pub(crate) fn count_live(&self, view: &SnapshotView<'_>, came: bool) -> Result<(), StoreError> {
+    /// Adds the bodies of a state to the live bytes, or subtracts them.
+    pub(crate) fn count_live(&self, view: &SnapshotView<'_>, is_added: bool) -> Result<(), StoreError> {
         view.scan(&[keys::BODY], &[keys::BODY], &mut |_, value| {
             if let Some(place) = BodyEntry::decode(value)?.place {
-                self.0.live.apply([LiveChange { record: place.record, came }]);
+                self.0.live.apply([LiveChange { record: place.record, is_added }]);
             }
             Ok(ControlFlow::Continue(()))
         })
     }
 
-    /// Those of the records that hold a body which is referred to.
+    /// The records that hold a referenced body.
     pub(crate) fn live_among(&self, records: &[BodyRecord]) -> Result<Vec<Live>, StoreError> {
         let mut by_group: BTreeMap<u32, Vec<&BodyRecord>> = BTreeMap::new();
         for record in records {
@@ -441,8 +443,8 @@ impl Store {
             }
             entry.place = Some(*copy);
             batch.put(keys::in_space(*space, &keys::body(live.body)), entry.encode());
-            changes.push(LiveChange { record: live.place.record, came: false });
-            changes.push(LiveChange { record: copy.record, came: true });
+            changes.push(LiveChange { record: live.place.record, is_added: false });
+            changes.push(LiveChange { record: copy.record, is_added: true });
         }
         drop(view);
         self.0.index.commit(batch)?;
@@ -461,16 +463,16 @@ mod tests {
     #[test]
     fn the_budget_grows_with_what_is_appended_and_never_beyond_its_bound() {
         let mut budget = Budget::new();
-        // What was appended before the first look does not count twice.
+        // Bytes appended before the first call do not count.
         budget.grow(1 << 50);
-        assert_eq!(budget.saved, FIRST_SAVED);
+        assert_eq!(budget.saved, INITIAL_BUDGET);
         budget.grow((1 << 50) + 1000);
-        assert_eq!(budget.saved, FIRST_SAVED + 150);
-        budget.spend(FIRST_SAVED);
+        assert_eq!(budget.saved, INITIAL_BUDGET + 150);
+        budget.spend(INITIAL_BUDGET);
         assert_eq!(budget.saved, 150);
         budget.spend(1000);
         assert_eq!(budget.saved, 0);
         budget.grow(u64::MAX);
-        assert_eq!(budget.saved, MAX_SAVED);
+        assert_eq!(budget.saved, MAX_SAVED_BUDGET);
     }
 }

@@ -1,54 +1,55 @@
-//! Which segments of the journal hold bodies that are referred to, and who is reading.
+//! Tracks the live bytes of each journal segment, and the readers that keep segments from being recycled.
 //!
-//! Live bytes are kept by segment in memory and follow every batch. At start they are unknown; each group is counted once
-//! in the background, and its changes are followed from the instant that the count shows. Counts are signed, so that
-//! changes and the count may come in any order.
+//! Live bytes are kept in memory by segment, and updated with every batch. At start they are unknown: each group is
+//! counted once in the background, and its changes are tracked from the snapshot of that count on. Counts are signed,
+//! so that changes and the count may be applied in any order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use parking_lot::{Mutex, RwLock};
 use quorumail_journal::Position;
 
-/// What a record takes on disk besides its payload, in bytes.
+/// A record's size on disk besides its payload, in bytes.
 pub const RECORD_OVERHEAD: u64 = 32;
 
-/// Bytes of records in which a body lies that is referred to, by segment.
+/// Bytes of records that hold a referenced body, by segment.
 #[derive(Default)]
 pub(crate) struct LiveBytes(Mutex<HashMap<u64, i64>>);
 
-/// A body came to lie in a record, or left it.
+/// A record gained or lost its referenced body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LiveChange {
     pub(crate) record: Position,
-    pub(crate) came: bool,
+    pub(crate) is_added: bool,
 }
 
 impl LiveBytes {
     pub(crate) fn apply(&self, changes: impl IntoIterator<Item = LiveChange>) {
         let mut segments = self.0.lock();
-        for LiveChange { record, came } in changes {
+        for LiveChange { record, is_added } in changes {
             let bytes = i64::from(record.len) + RECORD_OVERHEAD as i64;
             let live = segments.entry(record.segment).or_default();
-            *live += if came { bytes } else { -bytes };
+            *live += if is_added { bytes } else { -bytes };
             if *live == 0 {
                 segments.remove(&record.segment);
             }
         }
     }
 
-    /// Of one segment. While a count is under way it may be anything; it is never relied upon for more than a choice.
+    /// The live bytes of one segment. The value is arbitrary while a count is in progress, so it is used only to choose
+    /// segments.
     pub(crate) fn of(&self, segment: u64) -> u64 {
         u64::try_from(self.0.lock().get(&segment).copied().unwrap_or(0)).unwrap_or(0)
     }
 
-    /// Of all segments.
+    /// The live bytes of all segments.
     pub(crate) fn total(&self) -> u64 {
         u64::try_from(self.0.lock().values().sum::<i64>()).unwrap_or(0)
     }
 }
 
-/// Who reads a state of the index: a segment whose bodies were moved away is given back only when everybody who may
-/// still have read its old place is done.
+/// Tracks the readers of the index. A compacted segment is recycled only after all readers that may have seen its old
+/// locations have finished.
 #[derive(Default)]
 pub(crate) struct Readers(Mutex<Tickets>);
 
@@ -58,16 +59,16 @@ struct Tickets {
     out: BTreeSet<u64>,
 }
 
-/// Somebody reads; until dropped.
+/// Registers a reader until it is dropped.
 pub(crate) struct Reading<'a>(&'a Readers, u64);
 
 impl Readers {
-    /// To be called before a state of the index is taken that bodies are read by.
+    /// Must be called before taking a snapshot of the index through which bodies are read.
     pub(crate) fn enter(&self) -> Reading<'_> {
         Reading(self, self.take())
     }
 
-    /// As [`Readers::enter`], given back with [`Readers::give_back`].
+    /// Like [`Readers::enter`], but the ticket must be passed to [`Readers::release_ticket`].
     pub(crate) fn take(&self) -> u64 {
         let mut tickets = self.0.lock();
         let ticket = tickets.next;
@@ -76,16 +77,16 @@ impl Readers {
         ticket
     }
 
-    pub(crate) fn give_back(&self, ticket: u64) {
+    pub(crate) fn release_ticket(&self, ticket: u64) {
         self.0.lock().out.remove(&ticket);
     }
 
-    /// Everybody who reads now has a ticket below this.
+    /// All current readers have a ticket below this.
     pub(crate) fn horizon(&self) -> u64 {
         self.0.lock().next
     }
 
-    /// Whether everybody who had read at a horizon is done.
+    /// Whether all readers from before a horizon have finished.
     pub(crate) fn are_past(&self, horizon: u64) -> bool {
         self.0.lock().out.first().is_none_or(|oldest| *oldest >= horizon)
     }
@@ -93,21 +94,21 @@ impl Readers {
 
 impl Drop for Reading<'_> {
     fn drop(&mut self) {
-        self.0.give_back(self.1);
+        self.0.release_ticket(self.1);
     }
 }
 
-/// Segments with bodies that were kept for a snapshot which is not in force yet: nothing refers to them, but they are
-/// wanted.
+/// Segments with the bodies of a snapshot that is not installed yet. Nothing refers to them, but they are needed.
 #[derive(Default)]
 pub(crate) struct Pins {
     segments: Mutex<BTreeMap<u64, usize>>,
-    /// Read by whoever keeps bodies until their segments are pinned; written by compaction before it asks.
+    /// Read-locked while bodies are stored and their segments pinned; write-locked by compaction before it checks a
+    /// pin.
     keeping: RwLock<()>,
 }
 
 impl Pins {
-    /// Keeps bodies and pins the segments that they came to lie in.
+    /// Stores bodies, and pins the segments that they were written to.
     pub(crate) fn keep<E>(
         &self,
         pinned: &mut BTreeSet<u64>,
@@ -136,7 +137,7 @@ impl Pins {
         }
     }
 
-    /// Whether a sealed segment is pinned. It cannot become so later: nothing is written to it any more.
+    /// Whether a sealed segment is pinned. It cannot become pinned later, because nothing more is written to it.
     pub(crate) fn has(&self, segment: u64) -> bool {
         let _nobody_keeps = self.keeping.write();
         self.segments.lock().contains_key(&segment)
@@ -155,11 +156,11 @@ mod tests {
     #[test]
     fn live_bytes_do_not_depend_on_the_order_of_changes() {
         let live = LiveBytes::default();
-        live.apply([LiveChange { record: position(3, 10), came: false }]);
+        live.apply([LiveChange { record: position(3, 10), is_added: false }]);
         assert_eq!((live.of(3), live.total()), (0, 0));
         live.apply([
-            LiveChange { record: position(3, 10), came: true },
-            LiveChange { record: position(4, 7), came: true },
+            LiveChange { record: position(3, 10), is_added: true },
+            LiveChange { record: position(4, 7), is_added: true },
         ]);
         assert_eq!((live.of(3), live.of(4), live.total()), (0, 39, 39));
     }

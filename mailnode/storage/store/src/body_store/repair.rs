@@ -1,8 +1,8 @@
-//! Bodies that this replica's disk has lost: who wants them back, and how they come back.
+//! Repairs bodies that are corrupt on this replica's disk.
 //!
-//! A body that comes from another replica is kept as a new record, which is on disk before the table of bodies points to
-//! it. Whatever crash comes between, the table points to the lost record or to the good one; the rotten record is dead
-//! from then on, and its segment goes as any other.
+//! A body from another replica is stored as a new record, which is durable before the body table points to it. After a
+//! crash at any point, the table points to either the corrupt record or the good one. The corrupt record is then dead,
+//! and its segment is compacted like any other.
 
 use std::ops::Range;
 
@@ -17,24 +17,24 @@ use crate::{
     },
 };
 
-/// A body that is referred to and cannot be read.
+/// A referenced body that cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LostBody {
-    /// Of which group.
+    /// The number of its group.
     pub group: u32,
-    /// Which one.
+    /// The body's id.
     pub body: BodyId,
-    /// Where it should be.
+    /// Its recorded location.
     pub place: BodyRef,
 }
 
-/// Gets lost bodies back. Asked by whoever needs one now; calls block until it is there, for a bounded time.
+/// Recovers lost bodies for readers that need them. Calls block until the body arrives, for a bounded time.
 pub trait Repair: Send + Sync {
-    /// The whole body. The error tells people why it cannot be had.
+    /// Returns the whole body, or why it is unavailable.
     fn body(&self, lost: LostBody) -> Result<Bytes, String>;
 }
 
-/// Reads the bodies of a group, and has those repaired that cannot be read.
+/// Reads the bodies of a group, and repairs those that cannot be read.
 #[derive(Clone, Copy)]
 pub(crate) struct Reads<'a> {
     pub(crate) group: u32,
@@ -70,7 +70,7 @@ impl Reads<'_> {
         Ok(whole)
     }
 
-    /// The body, or its first `prefix` bytes. The error tells people what could not be read.
+    /// The body, or its first `prefix` bytes. The error describes what could not be read.
     pub(crate) fn read(&self, body: BodyId, place: BodyRef, prefix: Option<u32>) -> Result<Bytes, String> {
         let reason = match self.bodies.read(place, prefix) {
             Ok(bytes) => return Ok(bytes),
@@ -104,13 +104,13 @@ impl Reads<'_> {
 }
 
 impl Store {
-    /// Who gets lost bodies back, from now on; told once. Until then whoever needs one is refused.
+    /// Sets the source of repairs, once. Until then, reads of lost bodies fail.
     pub fn repair_with(&self, repair: std::sync::Arc<dyn Repair>) {
-        // Told again: the first one stays.
+        // A second call keeps the first source.
         let _ = self.0.repair.set(repair);
     }
 
-    /// Reads bodies of a group as they are now, and has them repaired.
+    /// A reader of a group's bodies that repairs corrupt ones.
     pub(crate) fn reads(&self, group: u32) -> Reads<'_> {
         let repair = self.0.repair.get().map(AsRef::as_ref);
         Reads {
@@ -128,8 +128,8 @@ impl Store {
         Reads { checks_hashes: true, ..self.reads(group) }
     }
 
-    /// A body that lies in a record of its own, for another replica; none when nothing here refers to it. Nothing is
-    /// repaired for it.
+    /// Reads a body that has its own record, for another replica; `None` if nothing here refers to it. It attempts no
+    /// repair.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -139,7 +139,7 @@ impl Store {
         self.0.bodies.read(place, None).map(Some).map_err(StoreError::Bodies)
     }
 
-    /// Where a body lies now; none when nothing refers to it, or when it is remote or consists of others.
+    /// The current location of a body; `None` if it is unreferenced, is remote or consists of parts.
     ///
     /// # Errors
     /// When the index fails.
@@ -148,10 +148,10 @@ impl Store {
         Ok(body_table::find(&view, body)?.and_then(|entry: BodyEntry| entry.place))
     }
 
-    /// Keeps a lost body anew, durably, and points the table to it if that still points to where it was lost.
+    /// Stores a lost body again, durably, and points the table to the copy if it still points to the lost location.
     ///
     /// # Errors
-    /// When the bytes do not have the length and the hash of the body, or cannot be kept. All is as before then.
+    /// When the bytes do not have the length and the hash of the body, or cannot be stored. Nothing is changed then.
     pub fn restore(&self, lost: &LostBody, bytes: Bytes) -> Result<(), StoreError> {
         let (wanted, found) = (lost.place.len, bytes.len());
         if found != wanted as usize {

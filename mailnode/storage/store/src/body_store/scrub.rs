@@ -1,4 +1,4 @@
-//! What a rotten record means to the store: nothing, a body that is referred to, or a log that would not open.
+//! Classifies corrupt records: dead, a referenced body, or part of a log that could then not be replayed.
 
 use std::ops::ControlFlow;
 
@@ -11,30 +11,30 @@ use crate::{
     keys,
 };
 
-/// What is wrong in a segment, as the journal sees it.
+/// The damage in a segment, as the journal reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scrubbed {
     /// Bytes read.
     pub bytes: u64,
-    /// Records that are not what was written; with the body that each may hold, by its head.
+    /// The corrupt records, each with the body that it may hold according to its head.
     pub rotten: Vec<(Position, Option<BodyRecord>)>,
-    /// From here on nothing can be told but by whoever knows what should be there: the side index was lost as well.
+    /// The offset of damage in a segment that also has no side index. Only the body tables show what follows it.
     pub lost_from: Option<u64>,
 }
 
-/// What is wrong in a segment, and who needs it.
+/// The damage in a segment, by what depends on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Bodies that are referred to.
+    /// Referenced bodies.
     pub bodies: Vec<LostBody>,
-    /// Rotten records that a log needs: the segment is read when the node starts.
+    /// Corrupt records that a log needs: the segment is replayed when the node starts.
     pub log: Vec<Position>,
-    /// Rotten records that nobody needs.
+    /// Corrupt records that nothing needs.
     pub dead: Vec<Position>,
 }
 
 impl Store {
-    /// Who needs what a scan of a segment found rotten. `is_log`: whether the logs need the segment.
+    /// Classifies the corrupt records that a scan of a segment found. `is_log` is whether the logs need the segment.
     ///
     /// # Errors
     /// When the index fails.
@@ -57,7 +57,7 @@ impl Store {
         Ok(Findings { bodies, log, dead })
     }
 
-    /// All bodies that lie in a segment, from the tables of all groups: for a segment that cannot tell itself.
+    /// All bodies in a segment, from the tables of all groups; for a segment whose records cannot be listed.
     pub(crate) fn live_in(&self, segment: u64) -> Result<Vec<Live>, StoreError> {
         let mut found = Vec::new();
         for group in self.groups() {
@@ -83,9 +83,8 @@ impl JournalBodies {
         Ok(next.map(|number| (number, Class::of(number) == Class::Log && number >= floor)))
     }
 
-    /// Has nothing more written to a segment in which something has rotted, if it is one of kept bodies: at the next start
-    /// it would be read to its end, and the start refused. Answers whether the logs need the segment: then they must leave
-    /// it behind.
+    /// Seals a kept segment that has corrupt records; otherwise the next start would read it to its end and fail.
+    /// Returns whether the logs need the segment, in which case they must retire it.
     pub fn leave(&self, segment: u64) -> bool {
         let is_log = Class::of(segment) == Class::Log;
         if !is_log && let Err(error) = self.journal.end_segment(segment) {
@@ -94,11 +93,11 @@ impl JournalBodies {
         is_log && segment >= self.journal.stats().floor
     }
 
-    /// Reads a sealed segment from the disk and looks for records that are not what was written. `pace` is called with the
-    /// number of bytes after each: it may wait, or break off.
+    /// Reads a sealed segment from the disk and looks for corrupt records. `pace` is called with the number of bytes
+    /// after each record, and may sleep or stop the scan.
     ///
     /// # Errors
-    /// In words, when the segment is not there any more or cannot be opened.
+    /// When the segment no longer exists or cannot be opened.
     pub fn scrub(
         &self,
         segment: u64,
@@ -106,13 +105,13 @@ impl JournalBodies {
     ) -> Result<Scrubbed, String> {
         let report = self.journal.scan(segment, &mut |bytes| pace(bytes).is_continue());
         let report = report.map_err(|error| error.to_string())?;
-        // A head that is not understood belongs to nobody; it was checked against the side index's own checksum.
+        // A head that cannot be decoded has no owner. It is not corrupt: it has passed the side index's own checksum.
         let owned = |info| self.owner(info).ok().flatten();
         let rotten = report.damaged.iter().map(|info| (info.position, owned(info))).collect();
         Ok(Scrubbed { bytes: report.bytes, rotten, lost_from: report.lost_from })
     }
 
-    /// Whether a lost body could be these bytes, by the checksum of the record that held it; none when that cannot be told.
+    /// Whether these bytes match the checksum of the record that held a lost body; `None` if that cannot be determined.
     pub fn would_mend(&self, lost: &LostBody, bytes: &[u8]) -> Option<bool> {
         self.journal.would_mend(lost.place.record, lost.place.offset, bytes)
     }

@@ -25,7 +25,7 @@ use crate::{
     keys,
 };
 
-/// Slots of one partition. Two messages that are being delivered and meet in one only cost additional uploads.
+/// Slots of one partition. Two messages that are being delivered and collide in a slot only cost additional uploads.
 const SLOTS: u16 = 4096;
 /// Set in the id of the assembled body. The log index itself names the header fields, because compaction identifies
 /// the body in a record by it.
@@ -49,7 +49,7 @@ fn keeps_body(op: &Op) -> bool {
     matches!(op, Op::Append { .. } | Op::Quarantine { change: QuarantineChange::Hold { .. }, .. })
 }
 
-/// Has `execute` apply `op` to the command's `own` body followed by the shared bytes.
+/// Applies `op` through `execute` to the command's `own` body followed by the shared bytes.
 pub(crate) fn apply(
     txn: &mut Txn<'_>,
     own: &Arrived,

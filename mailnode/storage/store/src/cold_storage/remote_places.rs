@@ -99,7 +99,7 @@ impl Store {
             for &id in ids.iter().filter(|id| id.0 <= current.index) {
                 if let Some(BodyEntry { state, place: Some(place) }) = body_table::find(txn, id)? {
                     txn.put(keys::body(id), state.encode());
-                    txn.effects.bodies.push(LiveChange { record: place.record, came: false });
+                    txn.effects.bodies.push(LiveChange { record: place.record, is_added: false });
                     bytes += u64::from(place.len);
                 }
             }
@@ -134,6 +134,6 @@ fn place(txn: &mut Txn<'_>, id: BodyId, place: BodyRef) -> Result<(), StoreError
         return Err(StoreError::Bodies(format!("body {id} has another length in the base")));
     }
     txn.put(keys::body(id), BodyEntry { place: Some(place), ..entry }.encode());
-    txn.effects.bodies.push(LiveChange { record: place.record, came: true });
+    txn.effects.bodies.push(LiveChange { record: place.record, is_added: true });
     Ok(())
 }

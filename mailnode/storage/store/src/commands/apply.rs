@@ -1,4 +1,4 @@
-//! Applying one command: once, however often it is proposed, and wholly or not at all.
+//! Applies one command atomically and exactly once, however often it is proposed.
 
 use bytes::Bytes;
 use quorumail_journal::mutation::{self, Mutation};
@@ -26,18 +26,18 @@ use crate::{
     tagged::RecordSource,
 };
 
-/// For so many log entries back the outcome of a command is remembered.
+/// The number of log entries for which the outcome of a command is remembered.
 pub const REMEMBERED_COMMANDS: u64 = 65_536;
 
-/// Applies a command and answers its encoded outcome.
+/// Applies a command and returns its encoded outcome.
 pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Bytes, StoreError> {
     let command = match Proposal::decode(&log.command) {
         Ok(command) => command,
-        // The same bytes on every replica, and the same answer. It has no id to remember.
+        // Every replica sees the same bytes and gives the same reply. There is no id to remember.
         Err(CommandError::Malformed) => {
             return Ok(encode_outcome(&Err(Refusal::Invalid(CommandError::Malformed.to_string()))));
         }
-        // A later version knows what it means: going on without it would make replicas differ.
+        // A later version can apply it, so skipping it would make the replicas diverge.
         Err(error @ (CommandError::Format(_) | CommandError::UnknownVariant { .. })) => {
             return Err(error.into());
         }
@@ -60,7 +60,7 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
     if let Some(outcome) = remembered(txn, &admission, id, index)?
         && !matches!(&command.operation, Operation::Base(op) if skips_active_script(txn, op)?)
     {
-        // Proposed again with chunks of its own: they are not needed.
+        // A retry may have uploaded its own chunks, which are not needed.
         discard(txn, &uploads)?;
         return Ok(outcome);
     }
@@ -97,8 +97,8 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
     Ok(outcome)
 }
 
-/// Whether this is an [`Op::Unfiltered`] for a mailbox with an active script. It is refused even if its id is remembered:
-/// an earlier attempt may have run the script, and been interrupted after its first action.
+/// Whether this is an [`Op::Unfiltered`] for a mailbox with an active script. It is refused even if its id is
+/// remembered: an earlier attempt may have run the script, and been interrupted after its first action.
 fn skips_active_script(txn: &Txn<'_>, op: &Op) -> Result<bool, StoreError> {
     match op {
         Op::WithUpload { op, .. } | Op::WithSharedBody { op, .. } => skips_active_script(txn, op),
@@ -134,8 +134,8 @@ fn remembered(
     Ok(within.then(|| Bytes::copy_from_slice(outcome)))
 }
 
-/// Remembers an outcome in the ring slot of its index. What the slot held before is out of the window and goes: so
-/// nothing has to be searched for, and the ring's keys never move.
+/// Stores an outcome in the ring slot of its index. The slot's previous command is outside the window and is removed,
+/// so expiry needs no search, and the ring's keys never change.
 fn remember(
     txn: &mut Txn<'_>,
     id: CommandId,
@@ -354,7 +354,7 @@ pub(crate) fn execute(
         Op::ForgetList(list) => lists::forget(txn, group, list, at),
         Op::OpenArchive(list) => lists::open_archive(txn, group, list, at),
         Op::ArchivePost { list, post } => lists::archive(txn, group, (list, post), at),
-        // Purged meanwhile: it is not to be made again.
+        // The mailbox was purged meanwhile, and must not be recreated.
         Op::DropDeleted { mailbox, .. } if folders::mailbox_head(txn, mailbox)?.is_none() => {
             Ok(Applied::Done)
         }

@@ -1,7 +1,7 @@
-//! A group's state for backups: read pair by pair and body by body, and loaded again with bodies that lie elsewhere.
+//! A group's state for backups: read pair by pair and body by body, and loaded with bodies that are stored elsewhere.
 //!
-//! A backup keeps bodies apart from the state that refers to them, so that it can tell which of them it has already. To
-//! read a backup, its pairs are loaded into a store whose [`Bodies`](crate::Bodies) read from wherever the backup lies.
+//! A backup stores bodies apart from the state that refers to them, so that it can skip those that it already has. To
+//! read a backup, its pairs are loaded into a store whose [`Bodies`](crate::Bodies) read from the backup's repository.
 
 use bytes::Bytes;
 
@@ -19,14 +19,14 @@ use crate::{
 /// Pairs that reach the index at once while a backup is loaded.
 const LOAD_BATCH: usize = 4096;
 
-/// What a pair of a group's state is, as far as a backup cares.
+/// The kinds of key-value pairs that a backup distinguishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PairKind {
     /// The head of a mailbox: one for each that has mail.
     Mailbox,
     /// A message in a folder.
     Message,
-    /// An entry in the table of bodies whose body, of so many bytes, lies in a record of its own. The value tells nothing of where.
+    /// The body table's entry for a body without parts, with its length in bytes. The value contains no location.
     Body(BodyId, u32),
     /// Anything else.
     Other,
@@ -35,18 +35,18 @@ pub enum PairKind {
 /// A pair of a group's replicated state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatePair {
-    /// Without its space; ascending.
+    /// The key without its space. Pairs are read in ascending order of keys.
     pub key: Vec<u8>,
-    /// What replicas agree on.
+    /// The replicated value.
     pub value: Vec<u8>,
-    /// What it is.
+    /// The kind of record.
     pub kind: PairKind,
 }
 
 /// A body that has no parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredBody {
-    /// Which one.
+    /// The body's id.
     pub id: BodyId,
     /// Length in bytes.
     pub len: u32,
@@ -66,14 +66,14 @@ impl StoredBody {
     }
 }
 
-/// Reads a group's state as it was when asked for. Blocks on disk.
+/// Reads a consistent snapshot of a group's state. Blocks on disk.
 pub struct BackupReader {
     store: Store,
     group: u32,
-    /// Of the readers: bodies stay where they are until it is given back.
+    /// A reader ticket: the segments of its bodies are not recycled until it is released.
     ticket: u64,
     position: Vec<u8>,
-    /// None when the group holds nothing.
+    /// `None` if the group holds nothing.
     pairs: Option<Pairs>,
     bodies: Option<Iter>,
     base: Option<Base>,
@@ -126,12 +126,12 @@ impl Store {
 
 impl Drop for BackupReader {
     fn drop(&mut self) {
-        self.store.0.readers.give_back(self.ticket);
+        self.store.0.readers.release_ticket(self.ticket);
     }
 }
 
 impl BackupReader {
-    /// What was given as `position` when the state was applied; empty when the group holds nothing.
+    /// The `position` that was stored with this state; empty when the group holds nothing.
     pub fn position(&self) -> &[u8] {
         &self.position
     }
@@ -182,7 +182,7 @@ impl BackupReader {
         Ok(None)
     }
 
-    /// The bytes of a body that this reader answered; gets it back from another replica when this one has lost it.
+    /// The bytes of a body that this reader returned. A corrupt one is repaired from another replica.
     pub fn read(&self, body: &StoredBody) -> Result<Bytes, StoreError> {
         let place = body.place.ok_or_else(|| StoreError::remote_miss("it has no local place"))?;
         let read = self.store.checked_reads(self.group).read_hashed(body.id, place, body.hash, None);
@@ -196,7 +196,7 @@ impl BackupReader {
 }
 
 impl StateLoader {
-    /// What a pair that a [`BackupReader`] answered is; of any other bytes an error or one of these.
+    /// The kind of a pair that a [`BackupReader`] returned. Arbitrary bytes give an error or some kind.
     ///
     /// # Errors
     /// [`StoreError::UnknownKind`] for a record of a later version, and damage.

@@ -1,8 +1,8 @@
-//! A logical walk over a group: mailboxes with folders and messages, queue entries, the directory. What backups are
-//! restored from, and what mailboxes are exported from, on a living replica or on a store that a backup was loaded into.
+//! A logical walk over a group: mailboxes with folders and messages, queue entries, and the directory. Restores and
+//! mailbox exports use it, on a live replica or on a store that a backup was loaded into.
 //!
-//! All that one [`Export`] tells is of one instant. Memory is bounded by the largest body part, not by what is walked
-//! over; while it lives, bodies stay where they are.
+//! An [`Export`] shows one consistent snapshot. Its memory is bounded by the largest body part, not by the size of the
+//! group. While it lives, the locations of its bodies stay valid.
 
 use std::ops::ControlFlow;
 
@@ -32,13 +32,13 @@ pub struct Export<'a> {
     store: &'a Store,
     group: u32,
     view: SnapshotView<'a>,
-    /// Bodies stay where they are until it is dropped.
+    /// Keeps the locations of the bodies valid until it is dropped.
     _reading: Reading<'a>,
 }
 
-/// A message, and its body when it is asked for.
+/// A message, with a body that is read on demand.
 pub struct ExportedMessage<'e> {
-    /// What is known without reading it.
+    /// The metadata, which needs no read of the body.
     pub meta: MessageMeta,
     /// Its octets.
     pub body: ExportedBody<'e>,
@@ -52,11 +52,11 @@ pub struct ExportedBody<'e> {
     len: u32,
 }
 
-/// What is called with each thing found; an error or a break ends the walk.
+/// The callback for each item; an error or a break ends the walk.
 pub type ExportVisit<'v, T> = dyn FnMut(T) -> Result<ControlFlow<()>, StoreError> + 'v;
 
 impl Store {
-    /// The group as it is now; none when it holds nothing.
+    /// The group as it is now; `None` if it holds nothing.
     ///
     /// # Errors
     /// When the index cannot be read.
@@ -68,7 +68,7 @@ impl Store {
 }
 
 impl Export<'_> {
-    /// What was given as `position` with the last batch.
+    /// The `position` that was stored with the last batch.
     ///
     /// # Errors
     /// When the index cannot be read, as with every call here.
@@ -87,7 +87,7 @@ impl Export<'_> {
         Ok(found)
     }
 
-    /// What a mailbox uses; zero for one that was never opened.
+    /// A mailbox's storage usage; zero for one that was never opened.
     pub fn usage(&self, mailbox: MailboxId) -> Result<Usage, StoreError> {
         Ok(folders::mailbox_head(&self.view, mailbox)?.unwrap_or_default().usage())
     }
@@ -181,7 +181,7 @@ impl Export<'_> {
         })
     }
 
-    /// What is remembered of a mailing list's addresses, at most [`MAX_SUBSCRIBERS`](crate::MAX_SUBSCRIBERS).
+    /// The stored records of a mailing list's addresses, at most [`MAX_SUBSCRIBERS`](crate::MAX_SUBSCRIBERS).
     pub fn subscribers(&self, list: ListId) -> Result<Vec<Subscriber>, StoreError> {
         lists::subscribers(&self.view, list)
     }
@@ -196,7 +196,7 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Accounts of the directory (group 0), by id; with the instant when its mail may be purged, a deleted one.
+    /// Accounts of the directory (group 0), by id. A deleted one comes with the time when its mail may be purged.
     pub fn accounts(
         &self,
         visit: &mut ExportVisit<'_, (MailboxRecord, Option<Timestamp>)>,
@@ -210,7 +210,7 @@ impl Export<'_> {
     }
 }
 
-/// What the table lacks of one body is that body's trouble, and nobody else's.
+/// Reports damage to one body's table entry as an error of that body, not of the whole index.
 fn lost(error: StoreError) -> StoreError {
     match error {
         StoreError::Damaged(what) => StoreError::Bodies(what.to_owned()),
@@ -219,7 +219,7 @@ fn lost(error: StoreError) -> StoreError {
 }
 
 impl ExportedBody<'_> {
-    /// Names it within its group, for ever: messages that were copied share a body.
+    /// The body's permanent id within its group. Copies of a message share a body.
     pub fn id(&self) -> BodyId {
         self.id
     }
@@ -234,17 +234,17 @@ impl ExportedBody<'_> {
         self.len == 0
     }
 
-    /// All of it.
+    /// Reads the whole body.
     ///
     /// # Errors
-    /// [`StoreError::Bodies`] tells people what could not be read.
+    /// [`StoreError::Bodies`] describes what could not be read.
     pub fn read(&self) -> Result<Bytes, StoreError> {
         let reads = self.export.store.checked_reads(self.export.group);
         body_table::read(&self.export.view, &reads, self.id, None).map_err(lost)?.map_err(StoreError::Bodies)
     }
 
-    /// Where its bytes lie, in order: in one place, or for a large body in those of the pieces that it came in. Good for as long as
-    /// the [`Export`] lives.
+    /// The locations of its bytes, in order: one, or one for each chunk of a large body. They are valid while the
+    /// [`Export`] lives.
     ///
     /// # Errors
     /// As [`ExportedBody::read`].
@@ -264,8 +264,7 @@ impl ExportedBody<'_> {
         state.parts.into_iter().map(of_part).collect()
     }
 
-    /// Its bytes in order, in the pieces in which they are kept: one, or for a large body those of about 1 MiB that it came
-    /// in.
+    /// Visits its bytes in order, as they are stored: in one piece, or for a large body in chunks of about 1 MiB.
     ///
     /// # Errors
     /// As [`ExportedBody::read`], and those of `visit`.

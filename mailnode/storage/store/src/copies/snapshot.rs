@@ -1,10 +1,10 @@
-//! Snapshots: a group's state with its bodies as a stream of chunks, and its way into another store.
+//! Snapshots: a group's state and bodies as a stream of chunks, and their installation in another store.
 //!
-//! A chunk starts with the format byte and holds whole frames. Frames (lengths are u32, little endian):
-//! `1` pair: key length, value length, key, value; `2` body: key length, state length, body length, key, state, body, the
-//! state being what replicas agree on of an entry in the table of bodies (a remote one, or one that consists of parts, is a plain pair); `3` end: number of pairs (u64) and a BLAKE3
-//! hash over all other frames. Keys come without their space. If the group has a base, the pairs of its derived data
-//! follow those of its state.
+//! A chunk starts with the format byte and holds whole frames. Frames (lengths are u32, little endian): `1` pair: key
+//! length, value length, key, value; `2` body: key length, state length, body length, key, state, body, the state being
+//! the replicated part of an entry in the body table (a remote one, or one that consists of parts, is a plain pair);
+//! `3` end: number of pairs (u64) and a BLAKE3 hash over all other frames. Keys come without their space. If the group
+//! has a base, the pairs of its derived data follow those of its state.
 //!
 //! A snapshot is installed into a fresh space of the index, in batches, and takes over by changing one key: memory
 //! stays bounded, and readers see the old state or the new one.
@@ -42,10 +42,10 @@ const END: u8 = 3;
 pub struct SnapshotReader {
     store: Store,
     group: u32,
-    /// Of the readers: bodies stay where they are until it is given back.
+    /// A reader ticket: the segments of its bodies are not recycled until it is released.
     ticket: u64,
     position: Vec<u8>,
-    /// None when the group holds nothing.
+    /// `None` if the group holds nothing.
     pairs: Option<Pairs>,
     derived: Option<DerivedExport>,
     hasher: blake3::Hasher,
@@ -109,8 +109,7 @@ impl Store {
         })
     }
 
-    /// Makes a space that was filled the group's state, durably, together with `position`. `taken` is told when it is in
-    /// force.
+    /// Makes a filled space the group's state, durably, together with `position`. Calls `taken` once it is in force.
     pub(crate) fn take_over(
         &self,
         number: u32,
@@ -155,17 +154,17 @@ impl Store {
 
 impl Drop for SnapshotReader {
     fn drop(&mut self) {
-        self.store.0.readers.give_back(self.ticket);
+        self.store.0.readers.release_ticket(self.ticket);
     }
 }
 
 impl SnapshotReader {
-    /// What was given as `position` when the state was applied; empty when the group holds nothing.
+    /// The `position` that was stored with this state; empty when the group holds nothing.
     pub fn position(&self) -> &[u8] {
         &self.position
     }
 
-    /// The next chunk of about 1 MiB, more when a single body is larger; none at the end.
+    /// The next chunk of about 1 MiB, more when a single body is larger; `None` at the end.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, StoreError> {
         if self.done {
             return Ok(None);
@@ -233,7 +232,7 @@ impl SnapshotReader {
 }
 
 impl SnapshotWriter {
-    /// Takes the next chunk, as the reader gave it. Bodies in it are durable on return.
+    /// Writes the next chunk, exactly as the reader returned it. Its bodies are durable on return.
     pub fn write(&mut self, chunk: Bytes) -> Result<(), StoreError> {
         let mut rest = chunk;
         if self.complete {
@@ -360,7 +359,7 @@ impl Drop for SnapshotWriter {
     }
 }
 
-/// A body's name and state, as a frame tells them.
+/// Decodes a body's id and state from a frame.
 fn state_of(key: &[u8], state: &[u8], len: usize) -> Result<(BodyId, BodyState), StoreError> {
     match (body_of(key)?, BodyState::split(state)?) {
         (id, (state, [])) if state.len as usize == len && state.parts.is_empty() => Ok((id, state)),
@@ -416,7 +415,7 @@ mod tests {
         to.apply(1, Vec::new(), b"1").unwrap();
         let before = to.spaces().unwrap();
 
-        // Given up, and finished: only the space in use is left each time.
+        // After an abandoned and after a finished installation, only the space in use is left.
         let mut writer = to.install(1).unwrap();
         writer.write(chunk(&from)).unwrap();
         assert_eq!(to.spaces().unwrap().len(), 2);

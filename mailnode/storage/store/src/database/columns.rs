@@ -1,4 +1,5 @@
-//! Scans the keys of a range of UIDs, or the emails of a mailbox, through the [columns](crate::database::index_cache) of the index.
+//! Scans the keys of a range of UIDs, or the emails of a mailbox, through the [columns](crate::database::index_cache)
+//! of the index.
 
 use std::ops::{ControlFlow, RangeInclusive};
 

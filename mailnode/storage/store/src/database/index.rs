@@ -1,8 +1,8 @@
 //! The ordered map below the state machine, with atomic batches, snapshots and a point up to which it is durable.
 //!
-//! It has two forms with the same promises: fjall on disk, and, for simulation, maps in memory (`memory.rs`). Batches
-//! take effect wholly or not at all and in order. What was committed is durable after the next [`Index::checkpoint`];
-//! a crash keeps everything up to the last one and some prefix of the batches after it.
+//! It has two implementations with the same guarantees: fjall on disk, and, for simulation, maps in memory
+//! (`memory.rs`). Batches are atomic and ordered. A committed batch is durable after the next [`Index::checkpoint`]; a
+//! crash keeps everything up to the last one and some prefix of the batches after it.
 
 use std::{
     borrow::Cow,
@@ -44,13 +44,13 @@ struct Disk {
     dir: PathBuf,
     /// Number of the last checkpoint.
     checkpoint: Mutex<u64>,
-    /// Held by who commits a batch.
+    /// Held while a batch is committed.
     committing: Mutex<()>,
-    /// The index after the last batch: what everybody reads who reads more than one key.
+    /// The snapshot after the last batch, with that batch's number. All reads of more than one key use it.
     ///
-    /// A snapshot that fjall takes while a batch is committed may hold a part of it, and get the rest while it is read: the end of a
-    /// flush or a compaction makes all sequence numbers before its own visible, also that of a batch which is still being inserted.
-    /// With the number of that batch.
+    /// A snapshot that fjall takes during a commit may contain part of the batch, and gain the rest while it is read:
+    /// the end of a flush or a compaction makes all earlier sequence numbers visible, including that of a batch which
+    /// is still being inserted.
     latest: RwLock<(fjall::Snapshot, u64)>,
     cache: Arc<IndexCache>,
     write_back: WriteBack,
@@ -71,7 +71,7 @@ enum SnapshotForm<'a> {
     Memory(memory::Snapshot),
 }
 
-/// Pairs of a range in ascending order, as they were when the range was asked for.
+/// Pairs of a range in ascending order, as they were when the range was requested.
 pub(crate) struct Iter(IterForm);
 
 enum IterForm {
@@ -91,7 +91,7 @@ impl Batch {
 }
 
 impl Index {
-    /// Opens or creates the form on disk.
+    /// Opens or creates the index on disk.
     pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
         let cache = Arc::new(IndexCache::new(cache_bytes / 2));
         let recovery::Opened { database, keyspace, checkpoint } = recovery::open(dir, cache_bytes / 2)?;
@@ -111,7 +111,7 @@ impl Index {
         })))
     }
 
-    /// Opens the form in memory as the last crash left it.
+    /// Opens the in-memory index as the last crash left it.
     #[cfg(feature = "simulation")]
     pub(crate) fn in_memory(index: &MemoryIndex) -> Self {
         Self(Form::Memory(index.open()))
@@ -289,7 +289,7 @@ mod tests {
 
     use super::*;
 
-    /// So many keys have the same value in each batch, large enough for some flushes in the time of the test.
+    /// Each batch gives this many keys the same value, which is large enough to cause several flushes during the test.
     const KEYS: u8 = 50;
     const BATCHES: u64 = 800;
     const VALUE_BYTES: usize = 8 << 10;

@@ -141,7 +141,7 @@ impl IndexCache {
         &self.stamps[self.hasher.hash_one(key) as usize % STAMPS]
     }
 
-    /// Runs the commit of a batch, and returns its number. Callers take turns.
+    /// Runs the commit of a batch, and returns its number. Calls must not overlap.
     pub(crate) fn write(
         &self,
         stamps: &[&AtomicU64],

@@ -1,4 +1,4 @@
-//! The index in memory, for simulation: what fjall promises, without threads, files or a clock.
+//! The in-memory index for simulation: fjall's guarantees, without threads, files or a clock.
 //!
 //! Every key has its versions, so that a snapshot is a number. Batches since the last persist are kept, so that a
 //! crash can go back to the persisted state and any prefix of them.
@@ -18,25 +18,25 @@ use crate::{
     database::index::{Batch, Value},
 };
 
-/// The disk that an index in memory lies on: it stays when the store that used it is gone. Clones share it.
+/// The simulated disk of an in-memory index. It outlives the store that used it, and clones share it.
 #[derive(Clone, Default)]
 pub struct MemoryIndex(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Versions of each key, ascending; none: removed.
+    /// The versions of each key, ascending; `None` marks a removal.
     map: BTreeMap<Vec<u8>, Vec<(u64, Option<Value>)>>,
-    /// Of the last batch.
+    /// The version of the last batch.
     version: u64,
     /// Versions that are being read, with the number of their readers.
     read: BTreeMap<u64, usize>,
     /// Keys written while older versions of them may have been read, by the version that replaced those.
     stale: VecDeque<(u64, Vec<u8>)>,
-    /// What was persisted.
+    /// The state at the last persist.
     durable: BTreeMap<Vec<u8>, Value>,
-    /// Batches since.
+    /// The batches since the last persist.
     unsynced: Vec<Batch>,
-    /// Counts crashes: handles of before one write no more.
+    /// Counts crashes. Handles from before a crash can no longer write.
     epoch: u64,
 }
 
@@ -122,7 +122,7 @@ impl State {
             self.stale.push_back((self.version, key.clone()));
         }
         self.unsynced.push(batch);
-        // What nobody can read any more goes.
+        // Drop the versions that no reader can see any more.
         let oldest = self.read.first_key_value().map_or(self.version, |(version, _)| *version);
         while self.stale.front().is_some_and(|(version, _)| *version <= oldest) {
             let Some((_, key)) = self.stale.pop_front() else { break };

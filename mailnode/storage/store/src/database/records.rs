@@ -1,4 +1,5 @@
-//! Values of the index that have a positional encoding (postcard) at every level. Directory records are in `entries.rs`.
+//! Values of the index that have a positional encoding (postcard) at every level. Directory records are in
+//! `entries.rs`.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -17,21 +18,20 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError>
     postcard::from_bytes(bytes).map_err(|_| StoreError::Damaged("a value of the index cannot be decoded"))
 }
 
-/// Counters of the directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Counters {
-    /// The highest mailbox id given so far.
+    /// The highest mailbox id assigned so far.
     pub(crate) last_mailbox: u64,
 }
 
 /// Counters of a mailbox in its partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MailboxHead {
-    /// The last MODSEQ given.
+    /// The last MODSEQ assigned.
     pub(crate) mod_seq: u64,
-    /// The last folder id given.
+    /// The last folder id assigned.
     pub(crate) last_folder: u64,
-    /// The last UIDVALIDITY given.
+    /// The last UIDVALIDITY assigned.
     pub(crate) last_uid_validity: u32,
     /// Number of folders.
     pub(crate) folders: u32,
@@ -61,7 +61,7 @@ pub(crate) struct FolderState {
     pub(crate) bytes: u64,
     /// Number of expunged UIDs remembered.
     pub(crate) vanished: u32,
-    /// The highest MODSEQ of an expunged UID that is remembered no more.
+    /// The highest MODSEQ of an expunged UID that is no longer remembered.
     pub(crate) vanished_floor: ModSeq,
 }
 

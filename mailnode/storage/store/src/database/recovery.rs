@@ -1,10 +1,10 @@
 //! Opening the index, also after a power failure.
 //!
-//! What was not synced may be on disk in part only, and not from its start: pages are written in any order. fjall
-//! cuts a torn end off its journal, but refuses a journal with a hole in it (or panics where assertions are on). All
-//! that a hole can touch was written after the last checkpoint, and will be applied again from the log: so the journal
-//! is cut before the hole here. That nothing of the checkpoint is lost by it is verified with a number that each
-//! checkpoint writes into the index and, once that is synced, into a file beside it.
+//! Unsynced data may reach the disk only in part, and with holes, because pages are written in any order. fjall
+//! truncates a torn tail of its journal, but rejects a journal with a hole (or panics if assertions are on). A hole can
+//! affect only data written after the last checkpoint, which is applied again from the log, so this module truncates
+//! the journal before the hole. To verify that this loses nothing of the checkpoint, each checkpoint writes a number
+//! into the index and, once that is synced, into a file beside it.
 
 use std::{
     fs::{self, File},
@@ -26,7 +26,7 @@ const MEMTABLE_BYTES: u64 = 16 * 1024 * 1024;
 const INDEX_JOURNAL_BYTES: u64 = 128 * 1024 * 1024;
 /// Threads that write out and compact the index.
 const INDEX_WORKERS: usize = 2;
-/// The first cut before a hole; each further one is twice as long.
+/// The bytes removed by the first truncation before a hole; each further attempt removes twice as many.
 const FIRST_CUT: u64 = 64 * 1024;
 
 /// Name of the file that holds the number of the last checkpoint.
@@ -41,10 +41,10 @@ pub(crate) struct Opened {
 
 /// Opens or creates the index in `dir`.
 pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
-    let safe = read_checkpoint(dir)?;
+    let durable = read_checkpoint(dir)?;
     forget_cached_journal(dir)?;
     let error = match try_open(dir, cache_bytes) {
-        Ok(index) if index.checkpoint >= safe => return Ok(index),
+        Ok(index) if index.checkpoint >= durable => return Ok(index),
         Ok(_) => return Err(lost()),
         Err(error) if error.is_damage() => error,
         Err(error) => return Err(error),
@@ -53,20 +53,21 @@ pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
     tracing::warn!(%error, journal = %journal.display(), "the index's journal is damaged; cutting it before the damage");
     let backup = journal.with_extension("damaged");
     fs::copy(&journal, &backup).map_err(fjall::Error::from)?;
-    match search(dir, &journal, &backup, safe, cache_bytes) {
+    match search(dir, &journal, &backup, durable, cache_bytes) {
         Ok(Some(index)) => {
             fs::remove_file(&backup).map_err(fjall::Error::from)?;
             Ok(index)
         }
         failed => {
-            // As it was found: the next attempt needs all of it, and so does an administrator.
+            // Restore the original: the next attempt needs all of it, and so does an administrator.
             fs::rename(&backup, &journal).map_err(fjall::Error::from)?;
             Err(failed.err().unwrap_or(error))
         }
     }
 }
 
-/// Has the newest journal read from the device. After a failed sync, the page cache holds data that will never reach it.
+/// Drops the newest journal from the page cache. After a failed sync, the cache holds data that will never reach the
+/// device.
 fn forget_cached_journal(dir: &Path) -> Result<(), StoreError> {
     let journal = if dir.exists() { newest_journal(dir)? } else { None };
     let Some(name) = journal.as_deref().and_then(Path::file_name) else { return Ok(()) };
@@ -78,7 +79,7 @@ fn forget_cached_journal(dir: &Path) -> Result<(), StoreError> {
     Ok(forget().map_err(fjall::Error::from)?)
 }
 
-/// Writes the number of a checkpoint that is safe in the index, durably.
+/// Durably records the number of a checkpoint that has been synced in the index.
 pub(crate) fn write_checkpoint(dir: &Path, number: u64) -> Result<(), StoreError> {
     let write = || {
         let new = dir.join("checkpoint.new");
@@ -136,10 +137,11 @@ fn try_open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
 
 /// How tables of the index are written.
 ///
-/// fjall writes the filter of a table as one block, and those of small keys have megabytes. The cache is divided into
-/// four parts for each processor, and never keeps a block that is larger than a part: each look for a key would read
-/// the filter from disk, and verify its checksum. So all but the newest tables, whose filters are always in memory,
-/// have theirs in blocks of 4 KiB, and their list of blocks as well. An index that exists keeps the ways that it was made with.
+/// fjall writes a table's filter as one block, which takes megabytes for tables of small keys. The cache has four
+/// shards per processor, and never keeps a block that is larger than a shard, so each lookup would read the filter from
+/// disk and verify its checksum. Therefore all tables except the newest, whose filters are always in memory, partition
+/// their filter and their block index into blocks of 4 KiB. An existing index keeps the options that it was created
+/// with.
 fn options() -> KeyspaceCreateOptions {
     let compacted = || PartitioningPolicy::new([false, true]);
     KeyspaceCreateOptions::default()
@@ -164,13 +166,13 @@ pub(crate) fn newest_journal(dir: &Path) -> Result<Option<PathBuf>, StoreError> 
     Ok(newest.map(|(_, path)| path))
 }
 
-/// Tries shorter and shorter parts of the journal until one can be read; when that one is older than the checkpoint,
-/// parts between it and the last that could not be read. At most some 40 attempts for a journal of 64 MiB.
+/// Tries ever shorter prefixes of the journal until one can be read. If that one is older than the checkpoint, bisects
+/// between it and the last unreadable one. At most about 40 attempts for a journal of 64 MiB.
 fn search(
     dir: &Path,
     journal: &Path,
     backup: &Path,
-    safe: u64,
+    durable: u64,
     cache_bytes: u64,
 ) -> Result<Option<Opened>, StoreError> {
     let used = used_bytes(backup).map_err(fjall::Error::from)?;
@@ -185,7 +187,7 @@ fn search(
         }
         write_part(backup, journal, cut).map_err(fjall::Error::from)?;
         match try_open(dir, cache_bytes) {
-            Ok(index) if index.checkpoint >= safe => {
+            Ok(index) if index.checkpoint >= durable => {
                 tracing::warn!(kept = cut, dropped = used - cut, "the index resumes from before the damage");
                 return Ok(Some(index));
             }

@@ -1,5 +1,5 @@
 //! Reading and writing one group's keys. A [`Txn`] gathers the writes of a batch of commands: later commands see those
-//! of earlier ones, a refused command's are taken back, and all reach the index in one atomic batch.
+//! of earlier ones, a refused command's are rolled back, and all reach the index in one atomic batch.
 
 use std::{
     collections::BTreeMap,
@@ -28,7 +28,7 @@ pub(crate) type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, S
 /// From this many UIDs on, a scan reads columns.
 const COLUMNS_FROM: u32 = 48;
 
-/// What can be read from: a snapshot, or a batch under way.
+/// A readable state: a snapshot, or a transaction in progress.
 pub(crate) trait View {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError>;
@@ -136,19 +136,19 @@ impl View for SnapshotView<'_> {
     }
 }
 
-/// What the world outside the index learns once a batch is committed.
+/// The side effects to publish outside the index once a batch is committed.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) changes: Vec<Change>,
     pub(crate) directory: Vec<DirectoryChange>,
     pub(crate) queue: Vec<QueueChange>,
-    /// Bodies that came to lie in a record of the journal, or left it.
+    /// Journal records that gained or lost a referenced body.
     pub(crate) bodies: Vec<LiveChange>,
-    /// Deleted messages of mailboxes that went before their time.
+    /// The number of deleted messages that each mailbox dropped before their retention ended.
     pub(crate) dropped_early: Vec<(MailboxId, u64)>,
 }
 
-/// Writes under way on top of the index.
+/// Uncommitted writes on top of the index.
 pub(crate) struct Txn<'a> {
     index: &'a Index,
     space: u32,
@@ -185,14 +185,14 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Starts a command: [`Txn::roll_back`] comes back here.
+    /// Starts a command: [`Txn::roll_back`] returns to this point.
     pub(crate) fn mark(&mut self) {
         self.undo.clear();
         let Effects { changes, directory, queue, bodies, dropped_early } = &self.effects;
         self.marks = [changes.len(), directory.len(), queue.len(), bodies.len(), dropped_early.len()];
     }
 
-    /// Takes back everything since [`Txn::mark`].
+    /// Undoes everything since [`Txn::mark`].
     pub(crate) fn roll_back(&mut self) {
         while let Some((key, before)) = self.undo.pop() {
             match before {
@@ -238,7 +238,7 @@ impl<'a> Txn<'a> {
         self.writes.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
     }
 
-    /// The writes as one batch of the index, and what the world learns once it is committed.
+    /// The writes as one batch of the index, and the effects to publish once it is committed.
     pub(crate) fn into_batch(self) -> (Batch, Effects) {
         let writes = self.writes.into_iter().map(|(key, value)| (in_space(self.space, &key), value));
         (Batch(writes.collect()), self.effects)

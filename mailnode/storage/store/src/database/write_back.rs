@@ -1,5 +1,5 @@
-//! Has the index's journal written to the disk as it grows. Otherwise a checkpoint, or the system, writes many megabytes at once: every
-//! commit waits for the first, and every sync of the node's journal for both.
+//! Syncs the index's journal as it grows. Otherwise a checkpoint, or the kernel, writes many megabytes at once: every
+//! commit waits for the checkpoint, and every sync of the node's journal waits for both.
 
 use std::{
     fs::File,
@@ -35,7 +35,7 @@ impl WriteBack {
                 if noted.swap(false, Ordering::Relaxed)
                     && let Err(error) = write_back(&dir)
                 {
-                    // The next checkpoint fails as well: each open file is told of what could not be written.
+                    // The next checkpoint fails too: a write error is reported on every open descriptor of the file.
                     tracing::warn!(%error, "the index's journal could not be written back");
                 }
             }
@@ -49,7 +49,8 @@ impl WriteBack {
     }
 }
 
-/// Through a file of its own, which keeps no commit waiting. What is in older journals was synced before this one was begun.
+/// Syncs through a separate descriptor, so that no commit waits. Older journals were synced before this one was
+/// started.
 fn write_back(dir: &Path) -> Result<(), StoreError> {
     if let Some(journal) = recovery::newest_journal(dir)? {
         File::open(journal).and_then(|file| file.sync_data()).map_err(fjall::Error::from)?;

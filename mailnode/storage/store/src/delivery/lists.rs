@@ -1,12 +1,14 @@
-//! Mailing lists in the partition that each has its home in: posts on their way, and what is known of addresses besides the
-//! list's record.
+//! The state of mailing lists in their home partitions: pending posts, and the records of addresses that are not part
+//! of the list's own record.
 //!
-//! The record (who are the members, who may post) lives in the directory. Here live posts that wait for a moderator or are
-//! being expanded, and one small record for each address that joined or left by mail, or whose mail came back.
+//! The list's record (its members, and who may post) is in the directory. The partition holds the posts that await a
+//! moderator or are being expanded, and one small record for each address that joined or left by mail, or whose mail
+//! bounced.
 //!
-//! A post is expanded in steps. One command makes the queue entries of the next members *and* moves the post's cursor, and does
-//! nothing when the cursor is not where the proposer saw it. So whatever dies in between, and however many believe to lead,
-//! each member gets one entry. The cursor is the last member's address, not a number: members may come and go meanwhile.
+//! A post is expanded in steps. One command creates the queue entries of the next members *and* advances the post's
+//! cursor, and does nothing if the cursor is not where the proposer saw it. So each member gets exactly one entry,
+//! despite crashes and competing leaders. The cursor is the last member's address, not a number, because members may
+//! join and leave meanwhile.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -32,10 +34,10 @@ use crate::{
     store::Change,
 };
 
-/// Keys that one step of [`Op::ForgetList`](crate::Op::ForgetList) takes away.
+/// Keys that one step of [`Op::ForgetList`](crate::Op::ForgetList) removes.
 const FORGET_AT_ONCE: usize = 1000;
 
-/// Counts of a list here.
+/// The counters of a list in its partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ListHead {
     pub(crate) held: u32,
@@ -66,7 +68,7 @@ fn put_head(txn: &mut Txn<'_>, list: ListId, head: &ListHead) {
     }
 }
 
-/// Where a post in this state is kept.
+/// The key tag of a post in this state.
 fn tag(state: &PostState) -> u8 {
     match state {
         PostState::Held(_) => keys::LIST_HELD,
@@ -83,7 +85,7 @@ fn put(txn: &mut Txn<'_>, posted: &Posted) {
     txn.put(key, records::encode(posted));
 }
 
-/// A post, wherever it is.
+/// A post in either state.
 pub(crate) fn find<V: View>(view: &V, list: ListId, id: QueueId) -> Result<Option<Posted>, StoreError> {
     match posted(view, keys::LIST_POST, list, id)? {
         Some(found) => Ok(Some(found)),
@@ -91,7 +93,7 @@ pub(crate) fn find<V: View>(view: &V, list: ListId, id: QueueId) -> Result<Optio
     }
 }
 
-/// Keeps a post with its message.
+/// Stores a post with its message.
 pub(crate) fn post(
     txn: &mut Txn<'_>,
     group: u32,
@@ -118,8 +120,8 @@ pub(crate) fn post(
     Ok(Applied::Done)
 }
 
-/// Queues the entries and moves the cursor from `after` to `next`; without `next` the post is done. Nothing happens when the
-/// cursor is elsewhere or the post is not there: somebody else was here.
+/// Queues the entries and moves the cursor from `after` to `next`; without `next` the post is done. Nothing happens
+/// when the cursor is elsewhere or the post is gone: another proposer has taken this step.
 pub(crate) fn expand(
     txn: &mut Txn<'_>,
     group: u32,
@@ -139,7 +141,7 @@ pub(crate) fn expand(
         _ => return Ok(Applied::Done),
     }
     for entry in entries {
-        // The member has it already: the same post came once more, long after.
+        // The member already has an entry: the same post arrived again, much later.
         if txn.get(&keys::queue(entry.id))?.is_some() {
             continue;
         }
@@ -160,7 +162,7 @@ pub(crate) fn expand(
     Ok(Applied::Done)
 }
 
-/// Makes the mailbox of an archive where it is missing.
+/// Creates the mailbox of an archive if it is missing.
 pub(crate) fn open_archive(
     txn: &mut Txn<'_>,
     group: u32,
@@ -172,8 +174,8 @@ pub(crate) fn open_archive(
     Ok(Applied::Done)
 }
 
-/// Puts a post that nobody got yet into the list's archive. Its cursor moves in the same step, to before all addresses: so it
-/// is there once.
+/// Adds a post that has not been sent to any member yet to the list's archive. The same step moves its cursor to before
+/// all addresses, so it is archived only once.
 pub(crate) fn archive(
     txn: &mut Txn<'_>,
     group: u32,
@@ -193,7 +195,7 @@ pub(crate) fn archive(
         body: Body { id: body, len: post.size },
         mod_seq: mailbox.next_mod_seq(),
         internal_date: post.arrived,
-        // What nobody can change is not to be counted as unread for ever.
+        // Nobody can change the flags of an archive, so the message would count as unread forever.
         flags: FlagSet::new(&[Flag("\\Seen".to_owned())].into())?,
         saved: mailbox.saved_now(),
     };
@@ -233,7 +235,7 @@ pub(crate) fn hold(
     Ok(())
 }
 
-/// What a moderator said of a held post.
+/// Applies a moderator's decision on a held post.
 pub(crate) fn decide(
     txn: &mut Txn<'_>,
     group: u32,
@@ -261,7 +263,7 @@ pub(crate) fn decide(
     Ok(Applied::Done)
 }
 
-/// Changes what is remembered of an address.
+/// Changes the record of an address.
 pub(crate) fn subscriber(
     txn: &mut Txn<'_>,
     list: ListId,
@@ -304,7 +306,7 @@ pub(crate) fn subscriber(
     Ok(Applied::Done)
 }
 
-/// Removes everything that is here of a list, in steps. Entries that were queued go on.
+/// Removes all of a list's state from this partition, in steps. Entries that are already queued are still delivered.
 pub(crate) fn forget(txn: &mut Txn<'_>, group: u32, list: ListId, at: Timestamp) -> Result<Applied, Stop> {
     if txn.get(&keys::list(keys::LIST_OPENED, list))?.is_some() {
         if folders::purge(txn, group, list.archive(), at)? == Applied::More {
@@ -355,7 +357,7 @@ fn under<V: View>(view: &V, prefix: &[u8], limit: usize) -> Result<Vec<ListPost>
     Ok(found)
 }
 
-/// Addresses of a list of which something is remembered, by [`Address::key`].
+/// The stored records of a list's addresses, by [`Address::key`].
 pub(crate) fn subscribers<V: View>(view: &V, list: ListId) -> Result<Vec<Subscriber>, StoreError> {
     let prefix = keys::list(keys::LIST_MEMBER, list);
     let mut found = Vec::new();
@@ -366,7 +368,7 @@ pub(crate) fn subscribers<V: View>(view: &V, list: ListId) -> Result<Vec<Subscri
     Ok(found)
 }
 
-/// The one that is remembered.
+/// The stored record of one address.
 pub(crate) fn find_subscriber<V: View>(
     view: &V,
     list: ListId,
@@ -387,8 +389,8 @@ impl Store {
         self.view(group)?.map_or_else(|| Ok(Vec::new()), |view| under(&view, &[keys::LIST_HELD], limit))
     }
 
-    /// Addresses of lists in a group that this node holds of which only bounces are remembered, the last of them before this instant;
-    /// at most `limit`. [`SubscriberChange::Resume`] forgets them.
+    /// Up to `limit` list addresses in a local group whose record holds only bounces, all from before this time.
+    /// [`SubscriberChange::Resume`] removes them.
     pub fn old_bounces(
         &self,
         group: u32,
@@ -411,7 +413,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Lists of which something is in a group that this node holds.
+    /// The lists that have any state in a group that this node holds.
     pub fn lists_here(&self, group: u32) -> Result<Vec<ListId>, StoreError> {
         let Some(view) = self.view(group)? else { return Ok(Vec::new()) };
         let of = |key: &Vec<u8>| key.get(1..9)?.try_into().ok().map(u64::from_be_bytes).map(ListId);
@@ -419,8 +421,8 @@ impl Store {
         Ok(keys.iter().filter_map(of).collect::<BTreeSet<_>>().into_iter().collect())
     }
 
-    /// Posts of all lists in a group that this node holds, as this replica has them: those that wait for a moderator, and those
-    /// that are being expanded.
+    /// Posts of all lists in a group that this node holds, as this replica has them: those that wait for a moderator,
+    /// and those that are being expanded.
     pub fn list_posts(&self, group: u32) -> Result<(u64, u64), StoreError> {
         let (mut held, mut expanding) = (0, 0);
         if let Some(view) = self.view(group)? {

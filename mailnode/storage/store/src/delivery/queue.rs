@@ -29,12 +29,13 @@ const LOCAL: usize = 0;
 const FIRST_ATTEMPTS: usize = 1;
 const RETRIES: usize = 2;
 const DUE_ORDERS: usize = 3;
-/// The counter of recipients of class Local whose mailbox is full: that is their owners' matter, and nothing is wrong with delivery.
+/// The counter of local recipients whose mailbox is full. They are counted separately, because that is the owner's
+/// problem and not a fault of delivery.
 const OVER_QUOTA: usize = CLASSES.len();
-/// Counters.
+/// The number of counters.
 const COUNTERS: usize = CLASSES.len() + 1;
 
-/// What of an entry the index knows.
+/// The properties of an entry that the index needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct QueueFacts {
     arrived: Timestamp,
@@ -84,8 +85,8 @@ pub(crate) struct QueueChange {
     after: Option<QueueFacts>,
 }
 
-/// Entries by an instant, and by id where that is equal. Packed, because a queue may hold a million of them: the instant
-/// with its sign turned, then the id, big endian.
+/// Entries ordered by a time, and then by id. Packed, because a queue may hold a million of them: the time with its
+/// sign bit flipped, then the id, both big endian.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Order(BTreeSet<[u8; 24]>);
 
@@ -247,8 +248,8 @@ impl Store {
         queue.due_in_class(class, now).filter(is_wanted).take(limit).collect()
     }
 
-    /// As [`Store::due_in_class`] for remote recipients: either the entries in which all of them have been attempted, or
-    /// the others.
+    /// As [`Store::due_in_class`] for remote recipients: either the entries in which all of them have been attempted,
+    /// or the others.
     pub fn due_remote(
         &self,
         group: u32,
@@ -295,7 +296,7 @@ pub(crate) fn enqueue(
     Ok(Applied::Done)
 }
 
-/// Adds an entry with a body that is there already, whose reference it takes over.
+/// Adds an entry for an existing body, and takes over the caller's reference to it.
 pub(crate) fn add(txn: &mut Txn<'_>, group: u32, entry: QueueEntry, body: BodyId) -> Result<(), Stop> {
     if entry.recipients.is_empty() {
         return Err(Refusal::Invalid("a queue entry needs a recipient".to_owned()).into());

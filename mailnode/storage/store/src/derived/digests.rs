@@ -1,9 +1,9 @@
-//! Digests: what is computed from a message and asked for often, kept in the index so that the message need not be read
-//! for it again (ENVELOPE, BODYSTRUCTURE, the header). What they are is not this crate's business: it keeps bytes.
+//! Digests: frequently requested data that is computed from a message (ENVELOPE, BODYSTRUCTURE, the header), and cached
+//! in the index so that the message need not be read again. This crate treats them as opaque bytes.
 //!
-//! They are this replica's own: computed on first use or ahead (`index_ahead.rs`), not replicated, and in no
-//! fingerprint. They go with their message. Kinds that are read together form a family, which has one value for each
-//! message and its own range of keys, so a read touches only the families that it asks for.
+//! They are local to the replica: computed on first use or ahead (`index_ahead.rs`), not replicated, and in no
+//! fingerprint. They are removed with their message. Kinds that are read together form a family, which has one value
+//! for each message and its own range of keys, so a read touches only the families that it asks for.
 
 use std::ops::{ControlFlow, Range};
 
@@ -20,28 +20,28 @@ use crate::{
     mailboxes::message_reader::lookup,
 };
 
-/// Longest value that is kept for a message and family, in bytes: digests of a message that is all header or all
-/// structure are computed each time.
-const MAX_KEPT: usize = 64 * 1024;
+/// The longest value that is stored for a message and family, in bytes. Larger digests, of messages that are mostly
+/// header or structure, are computed each time.
+const MAX_STORED_BYTES: usize = 64 * 1024;
 /// Number of families.
 const FAMILIES: u8 = 4;
-/// Octets of messages that are read for the digests of one answer before it ends, unless it is empty.
+/// A non-empty reply ends once this many octets of messages have been read for its digests.
 pub(crate) const READ_AT_ONCE: u64 = 8 * 1024 * 1024;
 /// Digests that take more bytes than this of a message are computed one at a time, to bound the memory.
 pub(crate) const LARGE_READ: u32 = 1024 * 1024;
 pub(crate) static LARGE_READS: Mutex<()> = Mutex::new(());
 
-/// Computes digests. Which kinds there are, and what the bytes mean, is between this and who asks.
+/// Computes digests. The kinds and their encodings are a contract between the implementation and the callers.
 pub trait Digests: Send + Sync {
-    /// Goes up when a kind's bytes change: what an earlier version computed is computed again.
+    /// Must be raised when a kind's bytes change; digests of another version are recomputed.
     fn version(&self) -> u8;
-    /// How many octets from the start of a message are enough for most messages; none: it takes all.
+    /// How many leading octets suffice for most messages; `None` if the whole message is needed.
     fn prefix(&self, kind: u8) -> Option<u32>;
-    /// The digest of a message, or of its first octets when not `whole`. None: these octets are not enough, or there is
-    /// no such kind.
+    /// The digest of a message, or of its first octets when not `whole`. `None` if these octets are not enough, or
+    /// there is no such kind.
     fn digest(&self, kind: u8, octets: &[u8], whole: bool) -> Option<Vec<u8>>;
-    /// The family of a kind, 0 to 3. Only family 0 is copied and moved with a message, so it is the one for kinds that are
-    /// expensive to compute. Others must not be asked for below format level 3.
+    /// The family of a kind, 0 to 3. Only family 0 is copied and moved with a message, so it is the one for kinds that
+    /// are expensive to compute. Others must not be asked for below format level 3.
     fn family(&self, _kind: u8) -> u8 {
         0
     }
@@ -67,10 +67,10 @@ pub trait Digests: Send + Sync {
     }
 }
 
-/// Reads a message, or so many of its first octets.
+/// Reads a message, or this many of its first octets.
 pub(crate) type Read<'r> = dyn FnMut(Option<u32>) -> Result<Bytes, StoreError> + 'r;
 
-/// Digests that were computed and are to be kept.
+/// Newly computed digests that are to be stored.
 pub(crate) struct Fresh {
     pub(crate) uid: Uid,
     pub(crate) family: u8,
@@ -151,7 +151,7 @@ pub(crate) fn remove(
     Ok(())
 }
 
-/// Of a store that nobody told how.
+/// The default for a store without a [`Digests`] implementation.
 pub(crate) struct NoDigests;
 
 impl Digests for NoDigests {
@@ -168,7 +168,7 @@ impl Digests for NoDigests {
     }
 }
 
-/// Answers the digests of messages.
+/// Looks up or computes the digests for one reply.
 pub(crate) struct Answering<'a> {
     digests: &'a dyn Digests,
     kinds: &'a [u8],
@@ -193,7 +193,7 @@ impl<'a> Answering<'a> {
         }
     }
 
-    /// Whether any are wanted.
+    /// Whether any digests were requested.
     pub(crate) fn any(&self) -> bool {
         !self.kinds.is_empty()
     }
@@ -221,7 +221,7 @@ impl<'a> Answering<'a> {
         self.digests.family(kind).min(FAMILIES - 1)
     }
 
-    /// Loads what is kept of the next messages.
+    /// Loads the stored digests of the next messages.
     pub(crate) fn load(
         &mut self,
         view: &impl View,
@@ -254,8 +254,8 @@ impl<'a> Answering<'a> {
         self.kept(self.family(kind), position).find(|(have, _)| *have == kind).map(|(_, digest)| digest)
     }
 
-    /// The digests in the order asked, from what is kept or computed. `position`: of the message among those loaded;
-    /// `len`: its size; `octets`: its start, as far as it was read.
+    /// The digests in the requested order, stored or computed. `position` is the message's position among those loaded,
+    /// `len` its size, and `octets` the prefix that has been read.
     pub(crate) fn of(
         &mut self,
         uid: Uid,
@@ -306,13 +306,13 @@ impl<'a> Answering<'a> {
                 self.kept(family, position).map(|(kind, digest)| (kind, Bytes::copy_from_slice(digest))),
             );
             let value = records::encode(&(self.digests.version(), all));
-            if value.len() <= MAX_KEPT {
+            if value.len() <= MAX_STORED_BYTES {
                 self.fresh.push(Fresh { uid, family, value });
             }
         }
     }
 
-    /// Computes one from as few octets as it takes.
+    /// Computes a digest from as few octets as possible.
     fn compute(
         &mut self,
         kind: u8,

@@ -1,4 +1,6 @@
-//! Derived data (digests, email indexes and text segments) as records for snapshots and backups.
+//! Derived data: local caches that a replica can compute from the bodies. [`digests`] stores per-message digests, and
+//! [`index_ahead`] builds digests and indexes before clients need them. The rest of this module encodes derived data
+//! (digests, email indexes and text segments) as records for snapshots and backups.
 //!
 //! A replica that lacks bodies could rebuild this data only by reading them all from the repository, so a group with a
 //! base passes it on. It remains a cache: the receiver checks it against its own state, which may be newer, and drops

@@ -1,8 +1,9 @@
-//! Commands of the directory (group 0): domains, lists, and who owns which name. Mailboxes are created and deleted in
-//! [`crate::directory::lifecycle`].
+//! Commands of the directory (group 0): domains, lists, and the ownership of names. Mailboxes are created and deleted
+//! in [`crate::directory::lifecycle`].
 //!
-//! Every name has one owner: a domain name is one domain's, its own or an alias; an address is one mailbox', its own
-//! or an alias. Mailboxes have their addresses at a domain's own name; at its aliases they are reached by rewriting.
+//! Every name has one owner. A domain name belongs to one domain, and an address to one mailbox, either as its own name
+//! or as an alias. Mailboxes have their addresses at a domain's own name; addresses at the domain's aliases are
+//! rewritten.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -39,7 +40,7 @@ const MAX_KEY_BYTES: usize = 4096;
 /// Longest selector, in bytes.
 const MAX_SELECTOR: usize = 128;
 
-/// Without `service` the keys and the MTA-STS mode that are there stay.
+/// Without `service`, the existing DKIM keys and MTA-STS mode are kept.
 pub(crate) fn put_domain(
     txn: &mut Txn<'_>,
     record: Lossless<DomainRecord>,
@@ -86,7 +87,7 @@ pub(crate) fn put_domain(
         put_sts(txn, &record.domain, sts);
     }
     let change = DirectoryChange::Domain(record.domain.clone(), Some(Box::new(record)));
-    tell(txn, change);
+    publish_change(txn, change);
     Ok(Applied::Done)
 }
 
@@ -107,7 +108,7 @@ pub(crate) fn delete_domain(txn: &mut Txn<'_>, domain: &Domain) -> Result<Applie
     put_keys(txn, domain, StoredKeys::default());
     put_sts(txn, domain, None);
     crate::directory::renames::forget_domain(txn, domain)?;
-    tell(txn, DirectoryChange::Domain(domain.clone(), None));
+    publish_change(txn, DirectoryChange::Domain(domain.clone(), None));
     Ok(Applied::Done)
 }
 
@@ -118,7 +119,7 @@ fn put_keys(txn: &mut Txn<'_>, domain: &Domain, stored: StoredKeys) {
     } else {
         entries::put(txn, key, &stored);
     }
-    tell(txn, keys_change(domain.clone(), stored));
+    publish_change(txn, keys_change(domain.clone(), stored));
 }
 
 fn keys_change(domain: Domain, stored: StoredKeys) -> DirectoryChange {
@@ -131,10 +132,10 @@ fn put_sts(txn: &mut Txn<'_>, domain: &Domain, mode: Option<StsMode>) {
         None => txn.remove(key),
         Some(mode) => write(txn, key, &mode),
     }
-    tell(txn, DirectoryChange::Sts(domain.clone(), mode));
+    publish_change(txn, DirectoryChange::Sts(domain.clone(), mode));
 }
 
-/// The domain that a key of a value beside its record is of.
+/// Parses the domain from the key of a value that is stored beside its record.
 pub(crate) fn domain_in(key: &[u8]) -> Result<Domain, StoreError> {
     let domain = std::str::from_utf8(&key[1..]).ok().and_then(|text| text.parse().ok());
     domain.ok_or(StoreError::Damaged("what a domain has is of no domain"))
@@ -150,7 +151,7 @@ pub(crate) fn relocate(txn: &mut Txn<'_>, id: MailboxId, to: PartitionId) -> Res
     Ok(())
 }
 
-/// Without `archive` it has one when it had one.
+/// Without `archive`, the list keeps its current archive setting.
 pub(crate) fn put_list(
     txn: &mut Txn<'_>,
     mut record: Lossless<ListRecord>,
@@ -192,7 +193,7 @@ pub(crate) fn put_list(
         });
     } else {
         let id = ListId(next_mailbox(txn)?.0);
-        // Few, and their posts are short-lived: they need not be counted to be spread.
+        // Lists are few and their posts short-lived, so the id spreads them well enough without counting.
         let home = (id.0 % u64::from(partitions)) + 1;
         let partition = PartitionId(u32::try_from(home).expect("there are fewer than 2^32 partitions"));
         record.update(|record| (record.id, record.partition) = (id, partition));
@@ -210,7 +211,7 @@ pub(crate) fn put_list(
     if let Some(archive) = archive {
         put_archive(txn, record.id, archive);
     }
-    tell(txn, DirectoryChange::List(record.id, Some(Arc::new(record.into_inner()))));
+    publish_change(txn, DirectoryChange::List(record.id, Some(Arc::new(record.into_inner()))));
     Ok(applied)
 }
 
@@ -221,10 +222,10 @@ fn put_archive(txn: &mut Txn<'_>, list: ListId, archive: bool) {
     } else {
         txn.remove(key);
     }
-    tell(txn, DirectoryChange::Archive(list, archive));
+    publish_change(txn, DirectoryChange::Archive(list, archive));
 }
 
-/// Without `purge_at` nothing of it is kept.
+/// Without `purge_at`, the list is not retained.
 pub(crate) fn delete_list(
     txn: &mut Txn<'_>,
     address: &Address,
@@ -238,14 +239,14 @@ pub(crate) fn delete_list(
         Some(purge_at) => {
             let retired = StoredRetiredList { record: list_record(txn, id)?, purge_at };
             entries::put(txn, keys::deleted_list(&key, id), &retired);
-            tell(txn, retired_change(retired));
+            publish_change(txn, retired_change(retired));
         }
         None => put_archive(txn, id, false),
     }
     txn.remove(place);
     entries::remove(txn, keys::list(keys::LIST, id));
     add(txn, use_key_of(&key), -1)?;
-    tell(txn, DirectoryChange::List(id, None));
+    publish_change(txn, DirectoryChange::List(id, None));
     Ok(Applied::Done)
 }
 
@@ -256,7 +257,7 @@ pub(crate) fn retired_change(StoredRetiredList { record, purge_at }: StoredRetir
     )
 }
 
-/// Done as well when the list is back, or was deleted again since: whoever forgets it may have been slow.
+/// Also succeeds if the list was revived or deleted again since, because the proposer may have been slow.
 pub(crate) fn forget_list(
     txn: &mut Txn<'_>,
     address: &Address,
@@ -268,13 +269,13 @@ pub(crate) fn forget_list(
     if deleted.is_some_and(|retired| retired.purge_at <= at) {
         entries::remove(txn, key);
         put_archive(txn, id, false);
-        tell(txn, DirectoryChange::DeletedList(id, None));
+        publish_change(txn, DirectoryChange::DeletedList(id, None));
     }
     Ok(Applied::Done)
 }
 
-/// The list that was deleted at an address and gets it back. Those whose time is over stay until they are forgotten: what they had taken
-/// still goes to their members.
+/// Revives the deleted list that had this address. Lists past their retention are not revived, but stay until they are
+/// forgotten, so that the posts they accepted still reach their members.
 fn revive_list(
     txn: &mut Txn<'_>,
     address: &str,
@@ -287,35 +288,36 @@ fn revive_list(
         .map(|retired| retired.record);
     if let Some(record) = &found {
         entries::remove(txn, keys::deleted_list(address, record.id));
-        tell(txn, DirectoryChange::DeletedList(record.id, None));
+        publish_change(txn, DirectoryChange::DeletedList(record.id, None));
     }
     Ok(found)
 }
 
-/// Whatever is proposed after it finds it: a cluster that holds something and has no founding is one from before.
+/// Records the cluster's founding once, before any later command. A cluster that has data but no founding predates this
+/// record, and gets `Founding(0)`.
 pub(crate) fn found(txn: &mut Txn<'_>, founding: Founding) -> Result<Applied, Stop> {
     if txn.get(&[keys::FOUNDING])?.is_none() {
         let is_new = txn.get(&[keys::COUNTERS])?.is_none()
             && entries::all::<Lossless<DomainRecord>>(txn, &[keys::DOMAIN])?.is_empty();
         let founding = if is_new { founding } else { Founding(0) };
         write(txn, vec![keys::FOUNDING], &founding);
-        tell(txn, DirectoryChange::Founding(founding));
+        publish_change(txn, DirectoryChange::Founding(founding));
     }
     Ok(Applied::Done)
 }
 
-/// Until when accounts may come that the cluster had before it was lost; none: all are there.
+/// Sets the time until which accounts of a lost cluster may still be restored; `None` once all are there.
 pub(crate) fn expect(txn: &mut Txn<'_>, until: Option<Timestamp>) -> Result<Applied, Stop> {
     let key = vec![keys::EXPECTED];
     match until {
         Some(until) => write(txn, key, &until),
         None => txn.remove(key),
     }
-    tell(txn, DirectoryChange::Expected(until));
+    publish_change(txn, DirectoryChange::Expected(until));
     Ok(Applied::Done)
 }
 
-/// All there is, as changes from nothing.
+/// The whole directory as a list of changes, to rebuild the in-memory copy.
 pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, StoreError> {
     let mut all = Vec::new();
     for record in entries::all::<Lossless<DomainRecord>>(view, &[keys::DOMAIN])?.into_values() {
@@ -419,7 +421,7 @@ pub(crate) fn next_mailbox(txn: &mut Txn<'_>) -> Result<MailboxId, Stop> {
     Ok(MailboxId(counters.last_mailbox))
 }
 
-/// The fewest mailboxes, and among equals the lowest number.
+/// The partition with the fewest mailboxes, and among equals the lowest number.
 pub(crate) fn emptiest_partition(txn: &Txn<'_>, partitions: u32) -> Result<PartitionId, Stop> {
     let mut best = (u64::MAX, 0);
     for partition in 1..=partitions {
@@ -431,10 +433,10 @@ pub(crate) fn emptiest_partition(txn: &Txn<'_>, partitions: u32) -> Result<Parti
 pub(crate) fn put_entry(txn: &mut Txn<'_>, entry: StoredMailbox) {
     let id = entry.record.id;
     entries::put(txn, keys::mailbox(keys::MAILBOX, id), &entry);
-    tell(txn, DirectoryChange::Mailbox(id, Some(entry)));
+    publish_change(txn, DirectoryChange::Mailbox(id, Some(entry)));
 }
 
-pub(crate) fn tell(txn: &mut Txn<'_>, change: DirectoryChange) {
+pub(crate) fn publish_change(txn: &mut Txn<'_>, change: DirectoryChange) {
     txn.effects.directory.push(change);
     txn.effects.changes.push(Change::Directory);
 }
@@ -469,7 +471,7 @@ fn use_key(domain: &Domain) -> Vec<u8> {
     keys::text(keys::DOMAIN_USE, domain.as_str())
 }
 
-/// Of the domain of an [`Address::key`].
+/// The usage counter's key for the domain of an [`Address::key`].
 pub(crate) fn use_key_of(address: &str) -> Vec<u8> {
     keys::text(keys::DOMAIN_USE, address.rsplit_once('@').map_or("", |(_, domain)| domain))
 }

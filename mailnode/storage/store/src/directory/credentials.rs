@@ -116,7 +116,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), Stop> 
     Ok(())
 }
 
-/// Adds all entries, as changes from nothing.
+/// Adds a change for all stored entries, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     crate::directory::sign_on::everything(view, all)?;
     view.scan(&[keys::PASSWORD], &[keys::PASSWORD], &mut |key, value| {

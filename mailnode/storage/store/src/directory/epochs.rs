@@ -50,7 +50,7 @@ pub(crate) fn advance(txn: &mut Txn<'_>, mailbox: MailboxId, sessions: Sessions)
     Ok(())
 }
 
-/// Adds all entries, as changes from nothing.
+/// Adds a change for all stored entries, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     view.scan(&[keys::EPOCHS], &[keys::EPOCHS], &mut |key, value| {
         let id =

@@ -1,5 +1,5 @@
-//! Evaluates [references](crate::directory::references) from memory. One has lapsed while the account that it was made for does
-//! not have the address.
+//! Evaluates [references](crate::directory::references) from memory. One has lapsed while the account that it was made
+//! for does not have the address.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -65,8 +65,8 @@ impl Directory {
         self.reference_index(|index| index.staff.get(desk).cloned()).unwrap_or_default()
     }
 
-    /// The [reused](Self::is_reused) addresses that mailboxes and lists declare: the setting, the address of its mailbox
-    /// or list, and the address that it names. Reads the whole directory.
+    /// The [reused](Self::is_reused) addresses that mailboxes and lists declare: the setting, the address of its
+    /// mailbox or list, and the address that it names. Reads the whole directory.
     pub fn reused_references(&self) -> Vec<(Referrer, Address, Address)> {
         let mut found = self.lapsed_references();
         found.retain(|(referrer, from, address)| self.is_reused(referrer, from, address));

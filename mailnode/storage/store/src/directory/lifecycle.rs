@@ -11,7 +11,7 @@ use crate::{
     directory::{
         accounts::{
             MAX_ALIASES, MAX_PARTITIONS, add, address_key, check_domain, claim_addresses, emptiest_partition,
-            mailbox_entry, next_mailbox, put_entry, read, release_address, sorted, tell, write,
+            mailbox_entry, next_mailbox, publish_change, put_entry, read, release_address, sorted, write,
         },
         credentials, entries,
         epochs::{self, Sessions},
@@ -142,7 +142,10 @@ fn put_forwarding(txn: &mut Txn<'_>, mailbox: MailboxId, forwarding: Option<Loss
         None => entries::remove(txn, key),
         Some(forwarding) => entries::put(txn, key, forwarding),
     }
-    tell(txn, DirectoryChange::Forwarding(mailbox, forwarding.map(Lossless::into_inner).map(Arc::new)));
+    publish_change(
+        txn,
+        DirectoryChange::Forwarding(mailbox, forwarding.map(Lossless::into_inner).map(Arc::new)),
+    );
 }
 
 pub(crate) fn delete_mailbox(
@@ -232,7 +235,7 @@ fn stored(txn: &Txn<'_>, id: MailboxId) -> Result<Option<StoredMailbox>, Stop> {
     Ok(entries::get::<StoredMailbox>(txn, &keys::mailbox(keys::MAILBOX, id))?)
 }
 
-/// Done as well when the mailbox is forgotten already: whoever purges may ask again.
+/// Also succeeds if the mailbox is already forgotten, because the purge may be retried.
 pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied, Stop> {
     let key = keys::mailbox(keys::MAILBOX, id);
     let Some(entry) = entries::get::<StoredMailbox>(txn, &key)? else { return Ok(Applied::Done) };
@@ -249,7 +252,7 @@ pub(crate) fn forget_mailbox(txn: &mut Txn<'_>, id: MailboxId) -> Result<Applied
     credentials::forget(txn, id)?;
     crate::directory::renames::forget_mailbox(txn, id)?;
     sharing::forget(txn, &entry.record)?;
-    tell(txn, DirectoryChange::Mailbox(id, None));
+    publish_change(txn, DirectoryChange::Mailbox(id, None));
     Ok(Applied::Done)
 }
 

@@ -41,7 +41,7 @@ pub(crate) fn set(
     Ok(Applied::Done)
 }
 
-/// Adds all entries, as changes from nothing.
+/// Adds a change for all stored entries, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     view.scan(&[keys::MAIL_SETTINGS], &[keys::MAIL_SETTINGS], &mut |key, value| {
         let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of mail settings is too short"))?;

@@ -1,8 +1,9 @@
 //! Binds references by address to accounts: list members, forwarding targets, `sendAs`, and the staff of desks. ADR 38.
 //!
 //! Until an account leaves an address, every reference to it means that account, and nothing is stored. When it leaves,
-//! the address gets a [`History`], which binds all references made so far to the account's id. [`crate::directory::lapsed`]
-//! evaluates histories. Shares have bindings of their own, in [`crate::directory::sharing`].
+//! the address gets a [`History`], which binds all references made so far to the account's id.
+//! [`crate::directory::lapsed`] evaluates histories. Shares have bindings of their own, in
+//! [`crate::directory::sharing`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -232,7 +233,7 @@ pub(crate) fn rename_domain(txn: &mut Txn<'_>, from: &Domain, to: &Domain) -> Re
     Ok(())
 }
 
-/// Adds all entries, as changes from nothing.
+/// Adds a change for all stored entries, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     all.extend(all_histories(view)?.into_iter().map(history_change));
     view.scan(&[keys::STAFF], &[keys::STAFF], &mut |key, value| {

@@ -1,7 +1,7 @@
 //! Renames mailboxes and domains in the directory, and remembers their previous names. ADR 39.
 //!
-//! Mail and settings are keyed by id, so no partition takes part. The old name becomes an alias, through which forwards,
-//! list memberships and queued mail keep working. Shares name a mailbox's own address, so they are rewritten.
+//! Mail and settings are keyed by id, so no partition takes part. The old name becomes an alias, through which
+//! forwards, list memberships and queued mail keep working. Shares name a mailbox's own address, so they are rewritten.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -17,7 +17,7 @@ use crate::{
         txn::{Txn, View},
     },
     directory::{
-        accounts::{self, MAX_ALIASES, read, tell, write},
+        accounts::{self, MAX_ALIASES, publish_change, read, write},
         entries, references, sharing,
         view::DirectoryChange,
     },
@@ -91,7 +91,7 @@ pub(crate) fn rename_domain(
     let mut history = extended(history, from);
     history.retain(|name| name != to);
     write(txn, domain_history_key(to), &history);
-    tell(txn, DirectoryChange::Names(NameChange::Domain(to.clone(), history)));
+    publish_change(txn, DirectoryChange::Names(NameChange::Domain(to.clone(), history)));
     Ok(Applied::Done)
 }
 
@@ -139,7 +139,7 @@ fn move_lists(txn: &mut Txn<'_>, renamed: Renamed<'_>) -> Result<(), Stop> {
         accounts::add(txn, accounts::use_key_of(&new), 1)?;
         list.update(|list| list.address = address);
         entries::put(txn, key, &list);
-        tell(txn, DirectoryChange::List(list.id, Some(Arc::new(list.into_inner()))));
+        publish_change(txn, DirectoryChange::List(list.id, Some(Arc::new(list.into_inner()))));
     }
     for (key, mut retired) in entries::all::<StoredRetiredList>(txn, &[keys::DELETED_LIST])? {
         let Some(address) = renamed(&retired.record.address) else { continue };
@@ -147,7 +147,7 @@ fn move_lists(txn: &mut Txn<'_>, renamed: Renamed<'_>) -> Result<(), Stop> {
         retired.record.update(|list| list.address = address);
         entries::remove(txn, key);
         entries::put(txn, new_key, &retired);
-        tell(txn, accounts::retired_change(retired));
+        publish_change(txn, accounts::retired_change(retired));
     }
     Ok(())
 }
@@ -250,7 +250,7 @@ fn remember_address(txn: &mut Txn<'_>, id: MailboxId, address: &Address) -> Resu
     let key = keys::mailbox(keys::PREVIOUS_ADDRESSES, id);
     let history = extended(read::<Vec<Address>>(txn, &key)?.unwrap_or_default(), address);
     write(txn, key, &history);
-    tell(txn, DirectoryChange::Names(NameChange::Mailbox(id, history)));
+    publish_change(txn, DirectoryChange::Names(NameChange::Mailbox(id, history)));
     Ok(())
 }
 
@@ -271,12 +271,12 @@ pub(crate) fn forget_domain(txn: &mut Txn<'_>, domain: &Domain) -> Result<(), St
 fn forget(txn: &mut Txn<'_>, key: Vec<u8>, change: NameChange) -> Result<(), StoreError> {
     if txn.get(&key)?.is_some() {
         txn.remove(key);
-        tell(txn, DirectoryChange::Names(change));
+        publish_change(txn, DirectoryChange::Names(change));
     }
     Ok(())
 }
 
-/// Adds all histories, as changes from nothing.
+/// Adds a change for all stored histories, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     view.scan(&[keys::PREVIOUS_ADDRESSES], &[keys::PREVIOUS_ADDRESSES], &mut |key, value| {
         let id =

@@ -127,7 +127,7 @@ fn totp_of(security: &mut AccountSecurity) -> Result<&mut Totp, Refusal> {
     security.totp.as_mut().ok_or_else(|| missing("the second factor"))
 }
 
-/// `step` is that of a right code.
+/// `step` is the time step of a correct code, or `None` for a wrong one.
 fn try_code(totp: &mut Totp, step: Option<u64>, at: Timestamp) -> Result<(), Refusal> {
     match step {
         _ if totp.is_locked(at) => return Err(Refusal::Conflict("too many wrong codes".to_owned())),
@@ -215,7 +215,7 @@ fn put_sessions(txn: &mut Txn<'_>, mailbox: MailboxId, sessions: Vec<BrowserSess
     txn.effects.directory.push(DirectoryChange::Sessions(mailbox, stored.sessions));
 }
 
-/// Adds all entries, as changes from nothing.
+/// Adds a change for all stored entries, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     fn mailbox(key: &[u8]) -> Result<MailboxId, StoreError> {
         let id =

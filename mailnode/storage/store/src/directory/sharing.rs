@@ -181,7 +181,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, mailbox: &MailboxRecord) -> Result<(), S
     Ok(())
 }
 
-/// Adds all entries and bindings, as changes from nothing.
+/// Adds a change for all stored entries and bindings, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     view.scan(&[keys::ACL], &[keys::ACL], &mut |key, value| {
         let id = key.last_chunk::<8>().ok_or(StoreError::Damaged("the key of an ACL is too short"))?;

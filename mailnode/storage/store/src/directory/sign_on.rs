@@ -37,7 +37,7 @@ pub(crate) fn unbind(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), Stop> 
     Ok(())
 }
 
-/// Adds all bindings, as changes from nothing.
+/// Adds a change for all stored bindings, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     view.scan(&[keys::SIGN_ON], &[keys::SIGN_ON], &mut |key, value| {
         let found = key.last_chunk().zip(value.first_chunk());

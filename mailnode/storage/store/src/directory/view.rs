@@ -1,4 +1,4 @@
-//! The directory as sessions read it: who is there, answered from memory on every node.
+//! The directory as sessions read it: lookups of domains, mailboxes and lists, served from memory on every node.
 //!
 //! A copy of group 0 in hash maps, built at start and after a snapshot, and brought up to date after each batch.
 //! Readers and the writer hold its lock for a few map operations only.
@@ -34,7 +34,7 @@ type PasswordsChanged = Notify;
 /// Notified after each batch that may have changed what a user is granted in another mailbox.
 type GrantsChanged = Notify;
 
-/// What an address means here.
+/// The result of resolving an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resolution {
     /// It belongs to this mailbox: as its address or alias, through an alias of the domain, as a subaddress
@@ -51,22 +51,23 @@ pub enum Resolution {
 /// A mailbox that was deleted and whose mail is kept for a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedMailbox {
-    /// As it was.
+    /// Its record at the time of the deletion.
     pub record: Arc<MailboxRecord>,
     /// When its mail may be purged.
     pub purge_at: Timestamp,
 }
 
-/// A mailing list that was deleted and is kept for a time with all that it had. What it had taken still goes to its members.
+/// A deleted mailing list that is retained for a time with all its data. The posts that it accepted still reach its
+/// members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedList {
-    /// As it was.
+    /// Its record at the time of the deletion.
     pub record: Arc<ListRecord>,
-    /// When what it had may be purged.
+    /// When its data may be purged.
     pub purge_at: Timestamp,
 }
 
-/// A change of group 0: the new state of one thing, none when it is gone.
+/// A change of group 0: the new state of one item, or `None` if it is gone.
 #[derive(Debug, Clone)]
 pub(crate) enum DirectoryChange {
     Domain(Domain, Option<Box<Lossless<DomainRecord>>>),
@@ -74,7 +75,7 @@ pub(crate) enum DirectoryChange {
     Keys(Domain, Arc<[DkimKey]>),
     Sts(Domain, Option<StsMode>),
     Mailbox(MailboxId, Option<StoredMailbox>),
-    /// None: its mail is not sent on.
+    /// `None` if its mail is not forwarded.
     Forwarding(MailboxId, Option<Arc<Forwarding>>),
     Password(MailboxId, Option<Arc<PasswordOverride>>),
     Epochs(MailboxId, Option<SessionEpochs>),
@@ -97,7 +98,7 @@ pub(crate) enum DirectoryChange {
     Archive(ListId, bool),
     Founding(Founding),
     Names(crate::directory::renames::NameChange),
-    /// Until when accounts may come that the cluster had before it was lost.
+    /// The time until which accounts of a lost cluster may still be restored.
     Expected(Option<Timestamp>),
     Demotion(Option<crate::Demotion>),
     Fork(crate::Fork),
@@ -106,7 +107,7 @@ pub(crate) enum DirectoryChange {
 #[derive(Debug, Default)]
 struct Maps {
     domains: HashMap<Domain, Arc<DomainRecord>>,
-    /// Every name of a domain: the domain.
+    /// Maps every name of a domain to its own name.
     names: HashMap<Domain, Domain>,
     /// Only of domains that have some.
     keys: HashMap<Domain, Arc<[DkimKey]>>,
@@ -121,7 +122,7 @@ struct Maps {
     extensions: HashMap<MailboxId, Bytes>,
     /// The live and deleted mailboxes under a legal hold, with their partitions.
     legal_holds: HashMap<MailboxId, PartitionId>,
-    /// Only of mailboxes whose mail is sent on.
+    /// Only of mailboxes whose mail is forwarded.
     forwardings: HashMap<MailboxId, Arc<Forwarding>>,
     /// Only those in force, also of deleted mailboxes.
     passwords: HashMap<MailboxId, Arc<PasswordOverride>>,
@@ -151,16 +152,16 @@ struct Maps {
 }
 
 impl Directory {
-    /// Whose address this is.
+    /// Resolves an address to its mailbox or list.
     pub fn resolve(&self, address: &Address) -> Resolution {
         let found = self.0.read().resolve(address);
         self.resolution_in_force(found)
     }
 
-    /// The same, and whether it may be somebody else's later: neither a mailbox nor a list has it by now, and
-    /// [accounts are missing](Self::lacks_accounts). Nor is a catch-all to have its mail then.
+    /// Like [`Self::resolve`], and also whether the address may get an owner later: no mailbox or list has it yet, and
+    /// [accounts are missing](Self::lacks_accounts). A catch-all must not receive its mail then.
     pub fn resolve_at(&self, address: &Address, now: Timestamp) -> (Resolution, bool) {
-        // At once, so that nobody comes in between.
+        // Under one lock, so that no account is added in between.
         let maps = self.0.read();
         let found = maps.resolve(address);
         let is_known = matches!(found, Resolution::List(..)) || maps.lookup(address).is_some();
@@ -169,13 +170,13 @@ impl Directory {
         (self.resolution_in_force(found), may_come)
     }
 
-    /// The mailbox that logs in with this name: its address, at its domain or an alias of it. Aliases of a mailbox
-    /// are no login names. Whether it may log in is for the caller to check.
+    /// The mailbox that logs in with this name: its address, at its domain or an alias of it. Aliases of a mailbox are
+    /// not login names. Whether it may log in is for the caller to check.
     pub fn login(&self, name: &Address) -> Option<Arc<MailboxRecord>> {
         self.0.read().login(name)
     }
 
-    /// The same with its password override, both read at one moment.
+    /// Like [`Self::login`], with the password override from the same state.
     pub fn login_with_password(
         &self,
         name: &Address,
@@ -233,7 +234,8 @@ impl Directory {
         self.0.read().epochs.get(&mailbox).copied().unwrap_or_default()
     }
 
-    /// Completes once any [`Self::password`] or [`Self::security`] may have changed, or sessions ended, after this call.
+    /// Completes once any [`Self::password`] or [`Self::security`] may have changed, or sessions ended, after this
+    /// call.
     pub fn passwords_changed(&self) -> impl Future<Output = ()> + Send + '_ {
         self.1.notified()
     }
@@ -258,7 +260,7 @@ impl Directory {
         matches!(self.0.read().resolve(address), Resolution::List(..))
     }
 
-    /// What is known of the logins to a mailbox.
+    /// A mailbox's login history.
     pub fn logins(&self, mailbox: MailboxId) -> Option<LoginHistory> {
         self.0.read().logins.get(&mailbox).copied()
     }
@@ -268,7 +270,8 @@ impl Directory {
         self.0.read().without_logins.iter().copied().take(limit).collect()
     }
 
-    /// The mailbox that an address is one of: its own or an alias, at its domain or an alias of that. Not as a catch-all.
+    /// The mailbox that has this address as its own or as an alias, at its domain or an alias of that. Catch-alls do
+    /// not count.
     pub fn owner(&self, address: &Address) -> Option<Arc<MailboxRecord>> {
         self.0.read().lookup(address).cloned()
     }
@@ -282,7 +285,7 @@ impl Directory {
         (maps.lookup(address).is_none() && maps.list(&key).is_none()).then(|| Arc::clone(mailbox))
     }
 
-    /// All addresses of the mailbox that an address is one of; the address alone where it is none's.
+    /// All addresses of the mailbox that has this address; only the address itself if no mailbox has it.
     pub fn names(&self, address: &Address) -> Vec<Address> {
         let maps = self.0.read();
         let Some(mailbox) = maps.lookup(address) else { return vec![address.clone()] };
@@ -301,7 +304,7 @@ impl Directory {
         self.0.read().display_names.contains(mailbox, name)
     }
 
-    /// A mailbox by id; none when it is deleted.
+    /// A mailbox by id; `None` if it is deleted.
     pub fn mailbox(&self, id: MailboxId) -> Option<Arc<MailboxRecord>> {
         self.0.read().mailboxes.get(&id).cloned()
     }
@@ -326,7 +329,7 @@ impl Directory {
         self.0.read().moves.unfinished()
     }
 
-    /// Where the mail of a mailbox is sent on to; none: it is not.
+    /// The forwarding of a mailbox; `None` if its mail is not forwarded.
     pub fn forwarding(&self, mailbox: MailboxId) -> Option<Arc<Forwarding>> {
         let declared = self.declared_forwarding(mailbox)?;
         match self.reduced_forwarding(&Referrer::Forwarding(mailbox), mailbox, &declared) {
@@ -383,8 +386,8 @@ impl Directory {
         deleted
     }
 
-    /// The mailing list whose bounces come back to an address, also one that was deleted and is kept. Several may have had the
-    /// address: `is_it` tells them apart, and must not ask the directory.
+    /// The mailing list that has this bounce address, also a deleted one that is retained. Several may have had the
+    /// address: `is_it` selects one, and must not use the directory.
     pub fn sending_list(
         &self,
         bounces: &Address,
@@ -428,7 +431,7 @@ impl Directory {
         self.list(id).filter(|_| self.has_archive(id))
     }
 
-    /// Whether what a mailing list sends is kept, also while it is deleted.
+    /// Whether a mailing list archives its posts, also while it is deleted.
     pub fn has_archive(&self, id: ListId) -> bool {
         self.0.read().archives.contains(&id)
     }
@@ -448,14 +451,14 @@ impl Directory {
         maps.domains.get(maps.names.get(name)?).cloned()
     }
 
-    /// What mail of a domain, by its own name or an alias, is signed with; none: it is not signed. The same allocation as long
-    /// as nothing changes.
+    /// The DKIM keys of a domain, by its own name or an alias; `None` if its mail is not signed. Returns the same
+    /// allocation while the keys are unchanged.
     pub fn dkim_keys(&self, name: &Domain) -> Option<Arc<[DkimKey]>> {
         let maps = self.0.read();
         maps.keys.get(maps.names.get(name)?).cloned()
     }
 
-    /// The MTA-STS mode of a domain, by its own name or an alias; none: it has no policy.
+    /// The MTA-STS mode of a domain, by its own name or an alias; `None` if it has no policy.
     pub fn sts_mode(&self, name: &Domain) -> Option<StsMode> {
         let maps = self.0.read();
         maps.sts.get(maps.names.get(name)?).copied()
@@ -523,7 +526,8 @@ impl Directory {
         self.0.read().legal_holds.iter().filter(|(_, own)| **own == partition).map(|(id, _)| *id).collect()
     }
 
-    /// What tells the cluster from others of its name; none before [`Op::Found`](crate::Op::Found).
+    /// The value that distinguishes the cluster from others of the same name; `None` before
+    /// [`Op::Found`](crate::Op::Found).
     pub fn founding(&self) -> Option<Founding> {
         self.0.read().founding
     }
@@ -534,7 +538,7 @@ impl Directory {
         maps.fork.clone().filter(|fork| Some(fork.successor) == maps.founding)
     }
 
-    /// Until when accounts may come that the cluster had before it was lost; none: all are there.
+    /// The time until which accounts of a lost cluster may still be restored; `None` if all are there.
     pub fn expected(&self) -> Option<Timestamp> {
         self.0.read().expected
     }
@@ -544,8 +548,8 @@ impl Directory {
         self.0.read().demotion.clone()
     }
 
-    /// Whether somebody who is unknown may be known later: there is no domain yet, or accounts of a cluster that was lost are on
-    /// their way.
+    /// Whether an unknown address may still become known: there is no domain yet, or the accounts of a lost cluster are
+    /// still being restored.
     pub fn lacks_accounts(&self, now: Timestamp) -> bool {
         self.0.read().lacks_accounts(now)
     }
@@ -587,7 +591,7 @@ impl Directory {
         }
     }
 
-    /// Starts anew from all there is.
+    /// Rebuilds the maps from the complete list of changes.
     pub(crate) fn replace(&self, all: Vec<DirectoryChange>) {
         let mut maps = Maps::default();
         for change in all {
@@ -775,7 +779,7 @@ impl Maps {
     }
 }
 
-/// What the addresses of a mailbox are looked up by.
+/// The lookup keys of a mailbox's address and aliases.
 pub(crate) fn address_keys(record: &MailboxRecord) -> HashSet<String> {
     std::iter::once(&record.address).chain(&record.aliases).map(Address::key).collect()
 }

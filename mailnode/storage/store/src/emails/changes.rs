@@ -1,7 +1,7 @@
 //! The changes of emails and threads between two states. RFC 8620 5.2.
 //!
-//! An object was visible at a point if it had a message in a folder that the user could read. That number of messages is
-//! the current one with the later events undone. Changes are reported in the order of their ids, so an intermediate
+//! An object was visible at a point if it had a message in a folder that the user could read. That number of messages
+//! is the current one with the later events undone. Changes are reported in the order of their ids, so an intermediate
 //! state is the two points and the last id reported.
 
 use std::{
@@ -145,8 +145,8 @@ impl Reader<'_> {
         Ok(difference)
     }
 
-    /// Whether the history has all later events in the folders of a point. Those of a guest may have had none, while other
-    /// folders filled the history.
+    /// Whether the history has all later events in the folders of a point. Those of a guest may have had none, while
+    /// other folders filled the history.
     fn knows_since(&self, point: &Point) -> Result<bool, StoreError> {
         let Some(ranges) = point.folders.as_ref().filter(|_| point.mod_seq < self.floor) else {
             return Ok(point.mod_seq >= self.floor);

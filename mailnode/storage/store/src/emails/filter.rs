@@ -18,7 +18,7 @@ pub struct UidSet(#[serde(with = "crate::search::bitmap")] pub RoaringBitmap);
 /// The messages in which a text was found.
 pub type TextMatches = BTreeMap<FolderId, UidSet>;
 
-/// A condition on an email. It is evaluated recursively: whoever builds one limits its depth.
+/// A condition on an email. It is evaluated recursively: the caller must limit its depth.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Filter {
     /// All of these match.

@@ -121,7 +121,7 @@ impl Keys {
     }
 }
 
-/// How far the index is. Exists whenever any other key does.
+/// The progress of the index. Exists whenever any other key does.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Meta {
     version: u8,

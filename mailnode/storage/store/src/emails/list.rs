@@ -1,7 +1,7 @@
 //! A sorted list of [entries](Entry), stored in pages, so that reaching a position skips whole pages.
 //!
-//! A page's key is the list's prefix and an upper bound of its entries. An entry belongs in the first page whose bound is
-//! not below it.
+//! A page's key is the list's prefix and an upper bound of its entries. An entry belongs in the first page whose bound
+//! is not below it.
 
 use std::ops::ControlFlow;
 

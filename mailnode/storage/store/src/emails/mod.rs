@@ -1,4 +1,5 @@
-//! The email index: a mailbox as JMAP sees it (RFC 8621), where an email may be in several folders and belongs to a thread.
+//! The email index: a mailbox as JMAP sees it (RFC 8621), where an email may be in several folders and belongs to a
+//! thread.
 //!
 //! The index is derived data of one replica. Applying a command never updates it, and no fingerprint contains it.
 //! Its keys lie in the group's space, so a snapshot replaces it; only that of a group with a base brings another. A
@@ -118,8 +119,8 @@ impl Store {
         }
     }
 
-    /// Does a bounded step of background work on a mailbox's email index: updates it if the mailbox is tracked, and removes
-    /// it otherwise. Returns whether another step may find more to do.
+    /// Does a bounded step of background work on a mailbox's email index: updates it if the mailbox is tracked, and
+    /// removes it otherwise. Returns whether another step may find more to do.
     pub fn maintain_email_index(&self, group: u32, mailbox: MailboxId) -> Result<bool, StoreError> {
         let Some(view) = self.view(group)? else { return Ok(false) };
         let meta = Meta::load(&view, Keys(mailbox))?;
@@ -215,7 +216,7 @@ impl Store {
         Ok(true)
     }
 
-    /// Has the next steps remove and rebuild the index.
+    /// Marks a damaged index as obsolete, so that the next steps remove and rebuild it.
     fn discard_if_damaged(&self, group: u32, mailbox: MailboxId, error: &StoreError) {
         if !matches!(error, StoreError::Damaged(_)) {
             return;
@@ -233,7 +234,7 @@ impl Store {
     }
 }
 
-/// Has an index from a mailbox's earlier stay in this partition rebuilt: it names bodies by ids that they no longer have.
+/// Marks the index from a mailbox's earlier stay in this partition for a rebuild: it refers to bodies by outdated ids.
 pub(crate) fn discard_index(txn: &mut Txn<'_>, mailbox: MailboxId) -> Result<(), StoreError> {
     let key = Keys(mailbox).meta();
     if txn.get(&key)?.is_some() {

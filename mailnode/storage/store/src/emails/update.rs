@@ -415,7 +415,7 @@ impl<'a> Update<'a> {
         let email = indexed_email(&self.txn, self.keys, id)?;
         let place = email.places.first().ok_or(StoreError::Damaged("an indexed email has no message"))?;
         let reads = self.store.reads(self.group);
-        // The error has the index rebuilt, which skips the message until it is repaired.
+        // The error causes a rebuild of the index, which skips the message until it is repaired.
         let header = body_table::read(self.view, &reads, place.body, Some(threads::MAX_HEADER_BYTES))?
             .map_err(|_| StoreError::Damaged("an indexed message is unreadable"))?;
         let joined = threads::joined(self.view, self.mailbox, &header)?;

@@ -64,6 +64,6 @@ pub(crate) fn set(txn: &mut Txn<'_>, group: u32, demotion: Option<Demotion>) {
     }
     txn.is_sealed = None;
     if group == 0 {
-        accounts::tell(txn, DirectoryChange::Demotion(demotion));
+        accounts::publish_change(txn, DirectoryChange::Demotion(demotion));
     }
 }

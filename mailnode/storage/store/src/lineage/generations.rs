@@ -1,7 +1,8 @@
 //! Keeps the identifiers of histories with a common ancestor apart. ADR 53.
 //!
 //! Each history that a takeover or a fork begins has a generation, which is unique in the repository. It skips as many
-//! blocks of identifiers as its generation exceeds its predecessor's. Two histories therefore continue in different blocks.
+//! blocks of identifiers as its generation exceeds its predecessor's. Two histories therefore continue in different
+//! blocks.
 
 use std::ops::ControlFlow;
 
@@ -29,8 +30,8 @@ use crate::{
 
 // These values decide the replicated state, so they must not change within a format level.
 
-/// The UIDs, mailbox ids, folder ids and quarantine numbers of one block. The key of a shared folder has only 30 bits for
-/// the mailbox and 32 for the folder.
+/// The UIDs, mailbox ids, folder ids and quarantine numbers of one block. The key of a shared folder has only 30 bits
+/// for the mailbox and 32 for the folder.
 const SKIPPED_IDS: u32 = 1 << 16;
 pub(crate) const SKIPPED_MOD_SEQS: u64 = 1 << 32;
 /// Skipped UIDs take space in the index, so their blocks are counted modulo this number.
@@ -145,7 +146,7 @@ pub(crate) fn step(txn: &mut Txn<'_>, group: u32, at: Timestamp, step: HistorySt
 
 fn set_fork(txn: &mut Txn<'_>, fork: Fork) {
     accounts::write(txn, vec![keys::FORK], &fork);
-    accounts::tell(txn, DirectoryChange::Fork(fork));
+    accounts::publish_change(txn, DirectoryChange::Fork(fork));
 }
 
 fn begin(txn: &mut Txn<'_>, at: Timestamp, new: Generation) -> Result<(), Stop> {
@@ -203,7 +204,7 @@ pub(crate) fn succeed(txn: &mut Txn<'_>, successor: Founding, blocks: u32) -> Re
     counters.last_mailbox += skipped_ids(blocks);
     accounts::write(txn, vec![keys::COUNTERS], &counters);
     accounts::write(txn, vec![keys::FOUNDING], &successor);
-    accounts::tell(txn, DirectoryChange::Founding(successor));
+    accounts::publish_change(txn, DirectoryChange::Founding(successor));
     Ok(last_mailbox)
 }
 

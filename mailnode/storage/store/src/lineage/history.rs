@@ -2,7 +2,8 @@
 //!
 //! A log index does not identify a state, because indexes repeat after the volumes were rolled back. But a rollback
 //! restarts every process, and each command names the process that proposed it. The first command of a process opens an
-//! epoch, like a timeline of PostgreSQL. A state is an ancestor of another one only if it ends within one of its epochs.
+//! epoch, like a timeline of PostgreSQL. A state is an ancestor of another one only if it ends within one of its
+//! epochs.
 
 use serde::{Deserialize, Serialize};
 

@@ -115,7 +115,7 @@ pub(crate) fn answer(
     }
 }
 
-/// What a group that was never written to answers.
+/// The reply of a group that was never written to.
 pub(crate) fn nothing(query: &RecordQuery) -> RecordPage {
     let count = if let RecordQuery::Get(keys) = query { keys.len() as u64 } else { 0 };
     RecordPage { count, ..RecordPage::default() }

@@ -1,7 +1,7 @@
 //! The replicated history behind JMAP's `/changes`: when each message entered and left a folder.
 //!
-//! MODSEQs tell that a message changed, but not whether it is new, nor which message an expunged UID was. This log does,
-//! so that every replica can answer for a state that another issued. A mailbox has one only after
+//! MODSEQs show that a message changed, but not whether it is new, nor which message an expunged UID was. This log
+//! does, so that every replica can answer for a state that another issued. A mailbox has one only after
 //! [`Op::TrackEmails`](crate::Op::TrackEmails). A message with `\Deleted` counts as absent (RFC 8621 4.1.1).
 
 use std::ops::ControlFlow;
@@ -30,7 +30,7 @@ const DROP_AT_ONCE: u32 = 1000;
 /// Exists while a mailbox is tracked.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct HistoryHead {
-    /// Authenticates state strings, and tells this history from that of a lost cluster.
+    /// Authenticates state strings, and distinguishes this history from that of a lost cluster.
     pub(crate) secret: u128,
     /// The history is complete after this MODSEQ.
     pub(crate) floor: ModSeq,

@@ -1,8 +1,8 @@
 //! Packed flags: a STORE on many messages writes one value per block of UIDs instead of three keys per message.
 //!
-//! An entry in a block overrides the flags and the MODSEQ in its message's record. The record, and its key in the log of
-//! changes, stay as they were. A message loses its entry when its record is rewritten or removed, so every entry has a
-//! message. Blocks are replicated state and exist from format level 3 on.
+//! An entry in a block overrides the flags and the MODSEQ in its message's record. The record, and its key in the log
+//! of changes, stay as they were. A message loses its entry when its record is rewritten or removed, so every entry has
+//! a message. Blocks are replicated state and exist from format level 3 on.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 

@@ -16,7 +16,7 @@ const SYSTEM: [&str; 5] = ["\\Answered", "\\Deleted", "\\Draft", "\\Flagged", "\
 const DELETED: u8 = 1 << 1;
 const SEEN: u8 = 1 << 4;
 
-/// The flags of one message. Keywords are sorted by their text without case and stand there once.
+/// The flags of one message. Keywords are sorted case-insensitively and are unique.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct FlagSet {
     system: u8,
@@ -54,7 +54,7 @@ impl FlagSet {
         system.chain(self.keywords.iter().map(|keyword| Flag(keyword.clone()))).collect()
     }
 
-    /// The set after a STORE. Of a keyword that is there already, the spelling stays.
+    /// The set after a STORE. A keyword that is already present keeps its spelling.
     pub(crate) fn stored(&self, mode: StoreFlags, other: &Self) -> Result<Self, Refusal> {
         self.stored_at_level(mode, other, MAILBOX_DATA_LEVEL)
     }
@@ -84,7 +84,7 @@ impl FlagSet {
         Ok(set)
     }
 
-    /// Keywords, sorted by their text without case.
+    /// Keywords, sorted case-insensitively.
     pub(crate) fn keywords(&self) -> &[String] {
         &self.keywords
     }

@@ -2,7 +2,7 @@
 
 use crate::Refusal;
 
-/// Between levels.
+/// The hierarchy delimiter.
 pub(crate) const SEPARATOR: char = '/';
 /// The folder that every mailbox has; its name is compared without case (RFC 9051 5.1).
 pub(crate) const INBOX: &str = "INBOX";
@@ -11,8 +11,8 @@ pub(crate) const MAX_LEVEL_BYTES: usize = 255;
 /// Longest full name in bytes.
 pub(crate) const MAX_NAME_BYTES: usize = 1000;
 
-/// The name in the form that is stored. A separator at the end is taken off: with it a client tells that it will make
-/// folders below (RFC 9051 6.3.4).
+/// The name in its stored form. A trailing separator is removed: it only announces that the client will create
+/// subfolders (RFC 9051 6.3.4).
 pub(crate) fn normalize(name: &str) -> Result<String, Refusal> {
     let name = name.strip_suffix(SEPARATOR).unwrap_or(name);
     let (first, rest) = name.split_once(SEPARATOR).map_or((name, None), |(first, rest)| (first, Some(rest)));
@@ -25,7 +25,7 @@ pub(crate) fn normalize(name: &str) -> Result<String, Refusal> {
     Ok(name)
 }
 
-/// Refuses what cannot be stored.
+/// Refuses a name that cannot be stored.
 pub(crate) fn check(name: &str) -> Result<(), Refusal> {
     let invalid = |why: &str| Err(Refusal::Invalid(format!("a folder name {why}")));
     if name.len() > MAX_NAME_BYTES {

@@ -1,4 +1,4 @@
-//! Folders of a mailbox: making, renaming, deleting. RFC 9051 6.3, RFC 6154.
+//! Folders of a mailbox: creating, renaming, deleting. RFC 9051 6.3, RFC 6154.
 
 use std::ops::ControlFlow;
 
@@ -19,12 +19,12 @@ use crate::{
     store::Change,
 };
 
-/// The number that INBOX has in every mailbox: it is made first.
+/// The number that INBOX has in every mailbox: it is created first.
 pub const INBOX_NUMBER: FolderId = FolderId(1);
 /// Most folders of one mailbox.
 pub(crate) const MAX_FOLDERS: u32 = 10_000;
 
-/// The folders that a mailbox is made with, besides INBOX.
+/// The folders that a mailbox is created with, besides INBOX.
 const SPECIAL: [(&str, SpecialUse); 5] = [
     ("Archive", SpecialUse::Archive),
     ("Drafts", SpecialUse::Drafts),
@@ -61,7 +61,7 @@ pub(crate) fn folder_by_id<V: View>(
     value.map(|value| Ok(Folder { id, state: records::decode(&value)? })).transpose()
 }
 
-/// Reads a folder by its normal name.
+/// Reads a folder by its normalised name.
 pub(crate) fn folder_by_name<V: View>(
     view: &V,
     mailbox: MailboxId,
@@ -85,13 +85,13 @@ pub(crate) fn folders<V: View>(view: &V, mailbox: MailboxId) -> Result<Vec<Folde
     Ok(found)
 }
 
-/// Reads a mailbox' counters; none when it was never opened.
+/// Reads a mailbox's counters; `None` if it was never opened.
 pub(crate) fn mailbox_head<V: View>(view: &V, mailbox: MailboxId) -> Result<Option<MailboxHead>, StoreError> {
     view.get(&keys::mailbox(keys::HEAD, mailbox))?.map(|value| records::decode(&value)).transpose()
 }
 
 impl<'t, 'a> Mailbox<'t, 'a> {
-    /// The mailbox as it stands; made with its first folders when it is new.
+    /// Opens the mailbox, and creates it with its default folders if it is new.
     pub(crate) fn open(txn: &'t mut Txn<'a>, group: u32, id: MailboxId, at: Timestamp) -> Result<Self, Stop> {
         let head = mailbox_head(txn, id)?;
         let new = head.is_none();
@@ -127,7 +127,7 @@ impl<'t, 'a> Mailbox<'t, 'a> {
         Ok(Applied::Done)
     }
 
-    /// Makes INBOX and the special folders where they are missing.
+    /// Creates INBOX and the special folders where they are missing.
     pub(crate) fn make_special_folders(&mut self) -> Result<(), Stop> {
         if self.find(INBOX)?.is_none() {
             self.make(INBOX, None, true)?;
@@ -147,7 +147,7 @@ impl<'t, 'a> Mailbox<'t, 'a> {
                     self.save_folder(&folder);
                     self.list_changed();
                 }
-                // Renamed into the place of another by the user; not ours to undo.
+                // The user has given this name to a folder with another special use; leave that alone.
                 Some(_) => {}
             }
         }
@@ -186,7 +186,7 @@ impl<'t, 'a> Mailbox<'t, 'a> {
         ModSeq(self.head.mod_seq)
     }
 
-    /// Tells watchers that messages of a folder changed.
+    /// Notifies watchers that messages of a folder changed.
     pub(crate) fn folder_changed(&mut self, folder: FolderId) {
         let change = Change::Folder { group: self.group, mailbox: self.id, folder };
         self.txn.effects.changes.push(change);
@@ -232,8 +232,8 @@ impl<'t, 'a> Mailbox<'t, 'a> {
         Ok(folder)
     }
 
-    /// Seconds of the command's time, but higher than any before in this mailbox, so that a folder made again under
-    /// an old name is told from the old one (RFC 9051 2.3.1.1).
+    /// The command's time in seconds, but higher than any earlier value in this mailbox, so that a folder recreated
+    /// under an old name differs from the old one (RFC 9051 2.3.1.1).
     pub(crate) fn next_uid_validity(&mut self) -> Result<UidValidity, Stop> {
         let clock = u32::try_from(self.at.0.div_euclid(1000)).unwrap_or(1);
         let above = self.head.last_uid_validity.checked_add(1);
@@ -273,8 +273,8 @@ impl<'t, 'a> Mailbox<'t, 'a> {
         Ok(Applied::Folder(self.make(&name, special_use, false)?.id))
     }
 
-    /// Folders below stay: their missing level shows as `\NonExistent` (RFC 9051 7.3.1). A folder with more messages than
-    /// one command may take out loses the first of them, and is deleted by a later command.
+    /// Subfolders stay: their missing level shows as `\NonExistent` (RFC 9051 7.3.1). A folder with more messages than
+    /// one command may expunge loses the first of them, and is deleted by a later command.
     pub(crate) fn delete_folder(&mut self, name: &str) -> Result<Applied, Stop> {
         let folder = self.named(name)?;
         if folder.state.name == INBOX {
@@ -296,7 +296,7 @@ impl<'t, 'a> Mailbox<'t, 'a> {
         Ok(Applied::Done)
     }
 
-    /// Removes a folder with all that is in it: no more messages than one command may take out.
+    /// Removes a folder with all its contents. It must have no more messages than one command may expunge.
     fn remove_folder(&mut self, folder: &Folder) -> Result<(), Stop> {
         let messages = self.first_messages(folder.id, MAX_EXPUNGED)?;
         assert_eq!(messages.len(), folder.state.messages as usize, "a folder counts its messages");
@@ -331,8 +331,8 @@ impl<'t, 'a> Mailbox<'t, 'a> {
         }
         let below = format!("{}{SEPARATOR}", folder.state.name);
         if folder.state.name == INBOX {
-            // RFC 9051 6.3.6: the messages move, INBOX stays, and so do the folders below it. Of more than one command may
-            // move, the first do.
+            // RFC 9051 6.3.6: the messages move, while INBOX and its subfolders stay. If there are more than one
+            // command may move, only the first are moved.
             self.make_parents(&to)?;
             let target = self.make(&to, None, folder.state.subscribed)?;
             self.move_first(folder.id, target.id, MAX_EXPUNGED)?;
@@ -384,8 +384,7 @@ impl<'t, 'a> Mailbox<'t, 'a> {
     }
 }
 
-/// Removes what a mailbox holds, step by step: what one command may take out, or all that is left. After each step the
-/// mailbox is whole.
+/// Removes a mailbox's contents in bounded steps. The mailbox is consistent after each step.
 pub(crate) fn purge(
     txn: &mut Txn<'_>,
     group: u32,
@@ -417,7 +416,7 @@ pub(crate) fn purge(
     let mut room = MAX_EXPUNGED;
     for folder in folders(open.txn, mailbox)? {
         let messages = folder.state.messages as usize;
-        // What it remembers of expunges costs a good deal less than a message does.
+        // Remembered expunges and import sources cost much less to remove than messages.
         let imported = open.imported(folder.id)?;
         let cost = messages + (folder.state.vanished as usize + imported) / 10 + 1;
         if imported > FORGET_AT_ONCE && room > 0 {

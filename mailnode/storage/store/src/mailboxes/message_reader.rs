@@ -111,7 +111,8 @@ impl<'v, V: View> MessageReader<'v, V> {
         Ok(found)
     }
 
-    /// Offers the messages in `ranges` to `take` until it returns false. Returns the UID of the message that it declined.
+    /// Offers the messages in `ranges` to `take` until it returns false. Returns the UID of the message that it
+    /// declined.
     pub(crate) fn in_ranges(
         &mut self,
         ranges: &[UidRange],

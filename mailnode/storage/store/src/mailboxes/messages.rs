@@ -24,17 +24,17 @@ use crate::{
 
 /// Most expunged UIDs remembered for a folder; for a client that was away longer, all its messages are listed again.
 pub(crate) const MAX_VANISHED: u32 = 10_000;
-/// Most messages that one EXPUNGE without UIDs takes out: bounds what a command makes of memory and time.
+/// The most messages that one EXPUNGE without UIDs removes. Bounds a command's memory and time.
 pub(crate) const MAX_EXPUNGED: usize = 1000;
 /// Most keywords that a folder lists; others can be used all the same.
 pub(crate) const MAX_FOLDER_KEYWORDS: usize = 256;
 
-/// What becomes of messages that are taken out of a folder.
+/// What happens to messages that are removed from a folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
     /// They are in another folder already, or a newer version replaces them.
     Moved,
-    /// They are kept for a time, where the command keeps what it deletes.
+    /// They go to the vault, if the command keeps deleted messages.
     Deleted,
 }
 
@@ -117,14 +117,14 @@ impl Mailbox<'_, '_> {
         Ok(Applied::Copied { uid_validity, uids })
     }
 
-    /// Moves the messages of a folder with the lowest UIDs, so many of them.
+    /// Moves this many of a folder's messages, those with the lowest UIDs.
     pub(crate) fn move_first(&mut self, from: FolderId, to: FolderId, messages: usize) -> Result<(), Stop> {
         let found = self.first_messages(from, messages)?;
         self.transfer(from, to, found, true)?;
         Ok(())
     }
 
-    /// Expunges the messages of a folder with the lowest UIDs, so many of them.
+    /// Expunges this many of a folder's messages, those with the lowest UIDs.
     pub(crate) fn take_out_first(&mut self, folder: Folder, messages: usize, fate: Fate) -> Result<(), Stop> {
         let first = self.first_messages(folder.id, messages)?;
         self.take_out(folder, &first, fate)
@@ -147,7 +147,7 @@ impl Mailbox<'_, '_> {
         Ok(Applied::Expunged(gone.into_iter().map(|(uid, _)| uid).collect()))
     }
 
-    /// Adds copies to the target and, for a move, takes the originals out. Both may be the same folder.
+    /// Adds copies to the target and, for a move, expunges the originals. Both may be the same folder.
     pub(crate) fn transfer(
         &mut self,
         from: FolderId,
@@ -189,7 +189,7 @@ impl Mailbox<'_, '_> {
         Ok(uid)
     }
 
-    /// Puts a message under a UID below UIDNEXT that no other has. The rest is as in [`Mailbox::add`].
+    /// Stores a message under an unused UID below UIDNEXT. Otherwise like [`Mailbox::add`].
     pub(crate) fn place(&mut self, folder: &mut Folder, uid: Uid, message: &Message) -> Result<(), Stop> {
         self.put_message(folder.id, uid, message);
         folder.state.highest_mod_seq = message.mod_seq;
@@ -244,7 +244,7 @@ impl Mailbox<'_, '_> {
         Ok(())
     }
 
-    /// What becomes of the references that messages have to their bodies when they leave a folder.
+    /// Releases the body references of messages that leave a folder, or passes them to the vault.
     pub(crate) fn let_go(
         &mut self,
         folder: &Folder,
@@ -263,7 +263,7 @@ impl Mailbox<'_, '_> {
         if excess == 0 {
             return Ok(());
         }
-        // From the floor on: what lies before was dropped earlier and would only be walked over.
+        // Start at the floor: earlier keys were already dropped, and the scan would only skip their tombstones.
         let prefix = keys::folder(keys::VANISHED, self.id, folder.id);
         let from = keys::log(keys::VANISHED, self.id, folder.id, folder.state.vanished_floor, Uid(0));
         let mut oldest = Vec::new();
@@ -346,7 +346,7 @@ impl Mailbox<'_, '_> {
         Ok(found)
     }
 
-    /// Notes that UIDs are in use no more.
+    /// Records that UIDs are no longer in use.
     fn make_holes(&mut self, folder: FolderId, gone: impl Iterator<Item = Uid>) -> Result<(), Stop> {
         let mut blocks: BTreeMap<u32, Vec<Uid>> = BTreeMap::new();
         for uid in gone {
@@ -445,7 +445,7 @@ impl Mailbox<'_, '_> {
     }
 }
 
-/// Keywords that messages of a folder have or had, in the order they came.
+/// Keywords that messages of a folder have or had, in the order of their first use.
 pub(crate) fn keywords<V: View>(
     view: &V,
     mailbox: MailboxId,

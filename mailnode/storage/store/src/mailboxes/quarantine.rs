@@ -1,8 +1,8 @@
 //! The quarantine: messages that filters kept out of a mailbox's folders.
 //!
-//! A quarantined message holds a reference to its body, so snapshots, compaction, repair and backups treat the body like
-//! any other, and a release only hands the reference to the INBOX. The quarantine counts towards no quota; it has limits
-//! of its own. The leader of the partition decides when messages expire and when a digest is due.
+//! A quarantined message holds a reference to its body, so snapshots, compaction, repair and backups treat the body
+//! like any other, and a release only hands the reference to the INBOX. The quarantine counts towards no quota; it has
+//! limits of its own. The leader of the partition decides when messages expire and when a digest is due.
 
 use std::ops::ControlFlow;
 

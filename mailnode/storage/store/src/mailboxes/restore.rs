@@ -1,11 +1,12 @@
-//! Putting back what is in a backup, and taking in what comes from elsewhere: each message once, however often it is tried.
+//! Restores messages from a backup, and imports them from other systems: each exactly once, however often it is
+//! retried.
 //!
-//! A restored folder *reserves* the UIDs of its source: new mail gets UIDs behind them, and each reserved UID is given to
-//! the message of the source that had it, once, in any order. What has been restored and expunged since does not come
-//! back. Messages from elsewhere get the next UID; the folder remembers their source for as long as it exists.
+//! A restored folder *reserves* the UIDs of its source: new mail gets higher UIDs, and each reserved UID is assigned
+//! once, in any order, to the source's message that had it. A message that was restored and then expunged does not come
+//! back. Imported messages get the next UID; the folder remembers their sources for as long as it exists.
 //!
-//! Queue entries and posts to lists have ids of their own. A group remembers those that were brought back, a few bytes for each,
-//! for as long as it exists: whoever restores again may have released them since.
+//! Queue entries and list posts have ids of their own. A group permanently remembers those that were restored, a few
+//! bytes each, because they may have been released before the restore is repeated.
 
 use serde::{Deserialize, Serialize};
 
@@ -31,17 +32,17 @@ use crate::{
     uids::{self, Holes},
 };
 
-/// UIDNEXT of a source at most: bounds the keys that one command writes (two for each 4,096 UIDs).
+/// The highest UIDNEXT of a source. Bounds the keys that one command writes (two for each 4,096 UIDs).
 pub const MAX_SOURCE_UID: u32 = 1 << 26;
-/// Highest MODSEQ of a source: what remains to 2^63 (RFC 7162 3.1) is never used up.
+/// The highest MODSEQ of a source. The range from there to 2^63 (RFC 7162 3.1) is never exhausted.
 const MAX_SOURCE_MOD_SEQ: u64 = 1 << 62;
-/// Seconds that a UIDVALIDITY may be ahead of the clock. One that is made without a pause is ahead of it; one at the end
-/// of its range would leave none for later folders.
+/// Seconds that a UIDVALIDITY may be ahead of the clock. Folders created in quick succession are ahead of it, but a
+/// value at the end of the range would leave none for later folders.
 const UID_VALIDITY_AHEAD: u32 = 1_000_000;
 /// Remembered sources that one command forgets.
 pub(crate) const FORGET_AT_ONCE: usize = 10_000;
 
-/// What a folder knows of what was restored into it. There is none for a folder that nothing was.
+/// A folder's record of its restores and imports. Absent if there were none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RestoreState {
     /// UIDVALIDITY of the folder that it is restored from, and the end of the reserved UIDs.
@@ -67,7 +68,7 @@ fn check_source(source: &FolderSource, at: Timestamp) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Notes that a queue entry or a post to a list is brought back; refused when it was before.
+/// Records that a queue entry or a list post is restored; refused if it was restored before.
 pub(crate) fn bring_back_once(txn: &mut Txn<'_>, id: QueueId) -> Result<(), Stop> {
     let key = keys::brought_back(id);
     if txn.get(&key)?.is_some() {
@@ -78,8 +79,8 @@ pub(crate) fn bring_back_once(txn: &mut Txn<'_>, id: QueueId) -> Result<(), Stop
 }
 
 impl Mailbox<'_, '_> {
-    /// Makes a folder where it is missing. With a source, a folder that was never used is made ready for its messages; one that
-    /// holds other mail as well, when it is `reclaimed`.
+    /// Creates a folder if it is missing. With a source, reserves the source's UIDs in a folder that was never used or,
+    /// if `reclaimed`, also in one that holds other mail.
     pub(crate) fn restore_folder(
         &mut self,
         name: &str,
@@ -98,7 +99,7 @@ impl Mailbox<'_, '_> {
             Some(folder) => folder,
             None => {
                 let all = folders::folders(self.txn, self.id)?;
-                // The one that is used for it stays the one.
+                // A folder that already has this special use keeps it.
                 let free =
                     special_use.filter(|wanted| all.iter().all(|f| f.state.special_use != Some(*wanted)));
                 self.make_parents(&name)?;
@@ -113,7 +114,8 @@ impl Mailbox<'_, '_> {
         Ok(Applied::RestoredFolder { folder: folder.id, uid_validity: folder.state.uid_validity, made })
     }
 
-    /// Whether it is ready now: what it holds may have to make way first, in steps.
+    /// Reserves the source's UIDs, and returns whether that is done: existing messages may first have to move, in
+    /// steps.
     fn make_ready(
         &mut self,
         folder: &mut Folder,
@@ -127,7 +129,7 @@ impl Mailbox<'_, '_> {
             if known == Some(source.uid_validity) || folder.state.uid_validity == source.uid_validity {
                 return Ok(true);
             }
-            // What was restored or imported is known by its UID.
+            // Restored and imported messages are tracked by their UIDs, so they must not be renumbered.
             if !reclaimed || !source.keep || state != RestoreState::default() {
                 return Err(self.other_mail(folder, source.uid_validity).into());
             }
@@ -143,7 +145,7 @@ impl Mailbox<'_, '_> {
         }
         folder.state.highest_mod_seq = self.next_mod_seq();
         if source.keep {
-            // Nothing is known of what its clients saw before.
+            // The state that its clients saw before is unknown.
             for key in self.txn.keys(&keys::folder(keys::VANISHED, self.id, folder.id))? {
                 self.txn.remove(key);
             }
@@ -166,10 +168,10 @@ impl Mailbox<'_, '_> {
         Ok(true)
     }
 
-    /// Moves messages behind the UIDs of the source, as many as one command may; whether these were the last. Until then the folder keeps
-    /// its UIDVALIDITY, and its clients see messages that were moved.
+    /// Moves as many messages as one command may to UIDs above those of the source, and returns whether they were the
+    /// last. Until then the folder keeps its UIDVALIDITY, and its clients see ordinary moves.
     fn make_way(&mut self, folder: &mut Folder, source: &FolderSource) -> Result<bool, Stop> {
-        // Who knows the folder from before it was lost looks for later changes.
+        // Clients that knew the lost folder ask for changes after its MODSEQ.
         self.head.mod_seq = self.head.mod_seq.max(source.highest_mod_seq.0);
         self.leave_out(folder, source.uid_next)?;
         self.save_folder(folder);
@@ -181,12 +183,12 @@ impl Mailbox<'_, '_> {
         Ok(are_all)
     }
 
-    /// Gives no new message a UID below this one.
+    /// Raises UIDNEXT to at least this UID, and records the skipped UIDs as holes.
     pub(crate) fn leave_out(&mut self, folder: &mut Folder, below: Uid) -> Result<(), Stop> {
         for (block, first, last) in uids::blocks(folder.state.uid_next, below) {
             let key = keys::holes(self.id, folder.id, block);
             let mut holes = Holes::of_range(first, last);
-            // Of the first block some may be in use, and others expunged.
+            // The first block may already have UIDs in use, and holes.
             if let Some(before) = self.holes_at(&key)? {
                 holes.join(&before);
             }
@@ -196,7 +198,7 @@ impl Mailbox<'_, '_> {
         Ok(())
     }
 
-    /// Puts a message back, or takes one in. One that was put before is left as it is now.
+    /// Restores or imports a message. One that was added before is left in its current state.
     pub(crate) fn restore_message(
         &mut self,
         name: &str,
@@ -211,7 +213,7 @@ impl Mailbox<'_, '_> {
         Ok(Applied::Restored { folder: folder.id, uid_validity, uid, was })
     }
 
-    /// Takes in messages whose bodies came before, in their order.
+    /// Imports messages whose bodies were uploaded earlier, in order.
     pub(crate) fn restore_messages(
         &mut self,
         name: &str,
@@ -239,7 +241,7 @@ impl Mailbox<'_, '_> {
         Ok(Applied::RestoredMessages(restored))
     }
 
-    /// The folder with the message, its UID and what became of it. What is refused is refused before anything is written.
+    /// Returns the message's folder, its UID and the result. Any refusal happens before anything is written.
     fn take_in(
         &mut self,
         name: &str,
@@ -285,7 +287,7 @@ impl Mailbox<'_, '_> {
         Ok((folder, uid, RestoredAs::New))
     }
 
-    /// The UID when it was given to a message already; none when it is reserved.
+    /// The UID if it was already assigned to a message; `None` if it is still reserved.
     fn known_uid(&self, folder: &Folder, source: UidValidity, uid: Uid) -> Result<Option<Uid>, Stop> {
         let reserved = match restore_state(self.txn, self, folder.id)?.source {
             Some((from, end)) if from == source => Some(end),
@@ -312,7 +314,7 @@ impl Mailbox<'_, '_> {
         Ok(value.map(|value| records::decode(&value)).transpose()?)
     }
 
-    /// The UID is in use from now on.
+    /// Marks a reserved UID as in use.
     fn take_reserved(&mut self, folder: FolderId, uid: Uid) -> Result<(), Stop> {
         let block = uids::block(uid);
         for key in [keys::reserved(self.id, folder, block), keys::holes(self.id, folder, block)] {

@@ -1,9 +1,10 @@
-//! The vault: messages that were expunged, or went with their folder, are kept for a time and can be brought back.
+//! The vault: messages that were expunged, or deleted with their folder, are kept for a time and can be undeleted.
 //!
-//! A kept message is numbered in the order in which the messages of its mailbox were deleted, and holds the reference to
-//! its body that the message had. What is kept counts towards no quota; it is bounded by a number and by bytes, beyond which
-//! the oldest goes, which is told. When its time is over is for the leader of the partition to say, by
-//! [`Op::DropDeleted`](crate::Op::DropDeleted). A [legal hold](crate::directory::legal_hold) suspends the bounds and the expiry.
+//! Kept messages are numbered in the order of their deletion within the mailbox, and each takes over its message's
+//! reference to the body. They count towards no quota, but are bounded in number and bytes; beyond that the oldest are
+//! dropped, and this is reported. The leader of the partition decides when they expire, with
+//! [`Op::DropDeleted`](crate::Op::DropDeleted). A [legal hold](crate::directory::legal_hold) suspends the bounds and
+//! the expiry.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -31,18 +32,19 @@ use crate::{
     },
 };
 
-/// Most deleted messages that are kept of one mailbox; beyond it the oldest go.
+/// The most deleted messages that are kept for one mailbox; beyond it the oldest are dropped.
 pub const MAX_KEPT_MESSAGES: u64 = 100_000;
 /// Most bytes of deleted messages that are kept of one mailbox.
 const MAX_KEPT_BYTES: u64 = 16 << 30;
-/// Kept messages that one command drops at most. More than one command can delete, so that the bounds are reached again.
+/// The most kept messages that one command drops. It exceeds what one command can delete, so the vault returns to its
+/// bounds.
 const DROPPED_AT_ONCE: usize = 2 * MAX_EXPUNGED;
 /// Kept messages that one answer lists at most.
 pub(crate) const MAX_LISTED: u32 = 1000;
-/// Octets of prefixes in one answer at most, one message excepted.
+/// The most octets of prefixes in one reply; the last message may exceed it.
 const MAX_LISTED_OCTETS: usize = 4 << 20;
 
-/// A kept message. Its number stands in its key.
+/// A kept message. Its number is in its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Kept {
     pub(crate) deleted_at: Timestamp,
@@ -70,14 +72,14 @@ impl Kept {
     }
 }
 
-/// What is kept of one mailbox. Stays when nothing is kept any more, so that no number is given twice.
+/// The counters of one mailbox's vault. They outlive its last message, so that no number is reused.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VaultHead {
-    /// The last number given.
+    /// The last number assigned.
     pub(crate) last: u64,
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
-    /// When the message with the lowest number was deleted; none when nothing is kept.
+    /// When the message with the lowest number was deleted; `None` if nothing is kept.
     pub(crate) oldest: Option<Timestamp>,
 }
 
@@ -107,7 +109,7 @@ pub(crate) fn scan<V: View>(
 }
 
 impl Mailbox<'_, '_> {
-    /// Keeps messages that leave a folder for good; their references to their bodies become the vault's.
+    /// Moves messages that are deleted from a folder to the vault, which takes over their body references.
     pub(crate) fn keep_deleted(&mut self, folder: &Folder, messages: &[(Uid, Message)]) -> Result<(), Stop> {
         if messages.is_empty() {
             return Ok(());
@@ -162,8 +164,8 @@ impl Mailbox<'_, '_> {
         Ok(())
     }
 
-    /// Brings kept messages back into their folders, or the folders of the same names below `below`, as new messages.
-    /// Numbers that are not kept are passed over.
+    /// Returns kept messages to their folders, or to folders of the same names under `below`, as new messages. Unknown
+    /// numbers are skipped.
     pub(crate) fn undelete(&mut self, numbers: Vec<u64>, below: &str, quota: Quota) -> Result<Applied, Stop> {
         if numbers.len() > MAX_UNDELETED {
             let text = format!("one command brings back at most {MAX_UNDELETED} messages");
@@ -207,7 +209,7 @@ impl Mailbox<'_, '_> {
                 }
             };
             let mod_seq = mod_seq.expect("it was given before the first message");
-            // A folder that was made meanwhile has a higher one.
+            // A folder that was created meanwhile has a higher MODSEQ.
             let mod_seq = if folder.state.highest_mod_seq > mod_seq { self.next_mod_seq() } else { mod_seq };
             let flags = kept.flags.stored(StoreFlags::Remove, &deleted)?;
             let message = Message {
@@ -224,7 +226,7 @@ impl Mailbox<'_, '_> {
         Ok(Applied::Undeleted { messages })
     }
 
-    /// Drops what was deleted before an instant; [`Applied::More`] when it is more than one command may drop.
+    /// Drops the messages that were deleted before a time; [`Applied::More`] if one command cannot drop them all.
     pub(crate) fn drop_deleted(&mut self, before: Timestamp) -> Result<Applied, Stop> {
         if legal_hold::blocks_expiry(self.txn, self.id, before)? {
             return Ok(Applied::Done);
@@ -233,7 +235,7 @@ impl Mailbox<'_, '_> {
         drop_while(self.txn, self.id, |_, kept| kept.deleted_at < before)
     }
 
-    /// Drops everything, and then all that is known of it; [`Applied::More`] as in [`Mailbox::drop_deleted`].
+    /// Drops all kept messages, and then the vault's counters; [`Applied::More`] as in [`Mailbox::drop_deleted`].
     pub(crate) fn forget_deleted(&mut self) -> Result<Applied, Stop> {
         let applied = drop_while(self.txn, self.id, |_, _| true)?;
         if applied == Applied::Done {
@@ -327,7 +329,7 @@ pub(crate) fn page(
     let (mut found, mut octets) = (Vec::new(), 0);
     let bodies = &Reads { skips_lost: true, ..*bodies };
     scan(view, mailbox, after.saturating_add(1), &mut |number, kept| {
-        // A body that cannot be read is that message's trouble alone.
+        // An unreadable body must not fail the whole page.
         let start = match prefix {
             0 => bytes::Bytes::new(),
             _ => match body_table::read(view, bodies, kept.body.id, Some(prefix)) {
@@ -366,8 +368,8 @@ pub(crate) fn page(
 }
 
 impl Store {
-    /// Mailboxes of a group with a kept message that was deleted before an instant, at most so many:
-    /// [`Op::DropDeleted`](crate::Op::DropDeleted) would drop it.
+    /// Up to `limit` mailboxes of a group with a kept message that was deleted before a time, which
+    /// [`Op::DropDeleted`](crate::Op::DropDeleted) would drop.
     ///
     /// # Errors
     /// When the index cannot be read.
@@ -394,7 +396,8 @@ impl Store {
         Ok(found)
     }
 
-    /// Deleted messages that went before their time since this was last asked, by group and mailbox: of one no more are kept.
+    /// Takes the numbers of deleted messages that were dropped early since the last call because a vault was full, by
+    /// group and mailbox.
     pub fn take_dropped_early(&self) -> BTreeMap<(u32, MailboxId), u64> {
         std::mem::take(&mut *self.0.dropped_early.lock())
     }

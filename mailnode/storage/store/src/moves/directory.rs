@@ -212,7 +212,7 @@ fn count_unfinished(txn: &mut Txn<'_>, step: i64) -> Result<u64, StoreError> {
     Ok(count)
 }
 
-/// Adds all records, as changes from nothing.
+/// Adds a change for all stored records, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     view.scan(&[keys::MOVE], &[keys::MOVE], &mut |_, value| {
         let record: MoveRecord = decode(value)?;

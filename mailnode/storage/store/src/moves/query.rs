@@ -1,10 +1,12 @@
-//! What the driver of a move reads: a partition's state, pages of the source's keys, and the bodies that the target lacks.
+//! What the driver of a move reads: a partition's state, pages of the source's keys, and the bodies that the target
+//! lacks.
 //!
 //! These queries travel between nodes like a [`Query`](crate::Query), under a format byte of their own, from format
 //! level 3 on.
 //!
-//! The pages first cover all keys, each as it is when its page is read, and then the keys in the source's log of changes.
-//! The target takes them strictly in order, so every key ends with a value that was read after its last change.
+//! The pages first cover all keys, each as it is when its page is read, and then the keys in the source's log of
+//! changes. The target takes them strictly in order, so every key ends with a value that was read after its last
+//! change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

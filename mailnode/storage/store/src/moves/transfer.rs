@@ -1,7 +1,8 @@
 //! Writes the copy of a mailbox into the target, and removes a copy that is no longer needed.
 //!
 //! The copy's keys are inconsistent with each other until its last page. The references to bodies and the partition's
-//! total of deleted mail are right after every command, so snapshots, compaction, repair and backups need not know of it.
+//! total of deleted mail are right after every command, so snapshots, compaction, repair and backups need not know of
+//! it.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 

@@ -25,7 +25,7 @@ use crate::{
 /// Most entries that one query of the queue answers, whatever its limit says.
 pub(crate) const MAX_QUEUE_ENTRIES: u32 = 10_000;
 
-/// What the queue's index says to a query. Taken while the index and the snapshot agree.
+/// The part of a reply that comes from the in-memory queue index. It is read while that index and the snapshot agree.
 #[derive(Default)]
 pub(crate) struct FromIndex {
     /// Entries, in the order of the answer.
@@ -48,8 +48,8 @@ impl FromIndex {
     }
 }
 
-/// Answers from the snapshot and what the index said at the same instant; with the answer, digests that were computed for
-/// it and are to be kept.
+/// Answers a query from the snapshot and the matching read of the queue index. Also returns the newly computed digests,
+/// which the caller stores.
 pub(crate) fn answer(
     view: &SnapshotView<'_>,
     bodies: Reads<'_>,
@@ -142,7 +142,7 @@ pub(crate) fn answer(
     Ok((reply, fresh))
 }
 
-/// What a group that was never written to answers.
+/// The reply of a group that was never written to.
 pub(crate) fn nothing(query: &Query) -> Reply {
     match query {
         Query::Folders(_) => Reply::Folders(Vec::new()),
@@ -253,7 +253,7 @@ pub(crate) fn changed_after<V: View>(
 ) -> Result<Page, StoreError> {
     let prefix = keys::folder(keys::CHANGED, mailbox, folder);
     let mut from = keys::log(keys::CHANGED, mailbox, folder, after.0, after.1);
-    // The next key there can be.
+    // The smallest key after it.
     from.push(0);
     // One more than fits, to know whether there is another page.
     let mut page = Vec::new();

@@ -15,7 +15,7 @@ use crate::{
 /// Messages whose cached digests are in memory at a time.
 const WINDOW: usize = 128;
 
-/// Messages on their way into an answer.
+/// Collects the messages of one reply.
 pub(crate) struct Gather<'a> {
     bodies: Reads<'a>,
     digests: Answering<'a>,

@@ -33,8 +33,8 @@ const MESSAGE_WORK: usize = 2048;
 const MAX_SCANNED: u32 = 1 << 20;
 
 impl Store {
-    /// Does one bounded step of a search, which gets to at least one message. All are undecided if the index fails, or if
-    /// the partition does not serve the mailbox.
+    /// Does one bounded step of a search, which gets to at least one message. All are undecided if the index fails, or
+    /// if the partition does not serve the mailbox.
     pub fn search(&self, group: u32, query: &SearchQuery) -> TextHits {
         let undecided = |_| TextHits::all_undecided(query.keys.len(), query.uids.clone());
         self.search_or_miss(group, query).unwrap_or_else(undecided)

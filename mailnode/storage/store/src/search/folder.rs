@@ -42,8 +42,8 @@ pub(super) struct FolderIndex<'a> {
 }
 
 impl<'a> FolderIndex<'a> {
-    /// `None` if the folder does not exist on this node, or its mailbox is arriving or has left. To read bodies, enter the
-    /// store's readers first; to change segments, take the writer's lock first.
+    /// `None` if the folder does not exist on this node, or its mailbox is arriving or has left. To read bodies, enter
+    /// the store's readers first; to change segments, take the writer's lock first.
     pub(super) fn open(store: &'a Store, address: FolderAddress) -> Result<Option<Self>, StoreError> {
         let Some(view) = store.view(address.group)? else { return Ok(None) };
         if !crate::moves::serves(&view, address.mailbox)? {

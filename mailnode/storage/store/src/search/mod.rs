@@ -1,9 +1,9 @@
 //! The full-text index, which answers substring searches in a folder exactly as a scan of its messages would.
 //!
 //! A folder's index is a set of immutable [segments](segment), each of up to 1,024 messages. It is derived data of this
-//! replica: applying a command never touches it, and its keys lie outside the groups' spaces, so no fingerprint sees them
-//! (see also [portable]). A search compares the segments with the folder as it is now. It ignores messages that are
-//! gone, and indexes or scans those that no segment covers, so results never depend on the index being current.
+//! replica: applying a command never touches it, and its keys lie outside the groups' spaces, so no fingerprint sees
+//! them (see also [portable]). A search compares the segments with the folder as it is now. It ignores messages that
+//! are gone, and indexes or scans those that no segment covers, so results never depend on the index being current.
 
 mod builder;
 mod evaluate;

@@ -3,7 +3,7 @@
 
 /// Octets of either word that a pair consists of.
 pub(super) const EDGE: usize = 3;
-/// A filter takes at most one part in so many of its message's size.
+/// A filter takes at most its message's size divided by this.
 const SIZE_DIVISOR: usize = 12;
 
 /// The hash of two adjacent words.

@@ -1,9 +1,9 @@
 //! The format of a segment, and lookups in it.
 //!
-//! A segment numbers its messages from 0 in the order of their UIDs. Each *section* maps terms to the messages that have
-//! them: the words of bodies, the words of headers, and the whole values of each indexed field. A section is cut into
-//! pages. A page of terms is plain text with a line feed around each term, so one substring search finds all terms that
-//! contain a needle; the page of postings beside it is read only on a hit.
+//! A segment numbers its messages from 0 in the order of their UIDs. Each *section* maps terms to the messages that
+//! have them: the words of bodies, the words of headers, and the whole values of each indexed field. A section is cut
+//! into pages. A page of terms is plain text with a line feed around each term, so one substring search finds all terms
+//! that contain a needle; the page of postings beside it is read only on a hit.
 
 use std::ops::{BitAndAssign, BitOrAssign, Not};
 

@@ -2,7 +2,7 @@
 //! whose vocabulary would take too much space, such as Chinese text or encoded data, and can only rule messages out.
 
 const GRAM: usize = 4;
-/// A signature takes at most one part in so many of its message's size.
+/// A signature takes at most its message's size divided by this.
 const SIZE_DIVISOR: usize = 5;
 
 /// An empty signature for a message of `size` octets whose words have `word_octets`.

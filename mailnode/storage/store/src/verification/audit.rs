@@ -1,5 +1,5 @@
-//! Whether the sums and indexes of a group are what they sum up and index. An instrument of tests and simulation: reads
-//! the whole group.
+//! Checks a group's counters and secondary indexes against the records that they describe. For tests and simulation
+//! only: it reads the whole group.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -26,7 +26,7 @@ use crate::{
     uids::Holes,
 };
 
-/// What was counted of a folder.
+/// The recounted values of a folder.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Counted {
     messages: u32,
@@ -34,7 +34,7 @@ struct Counted {
     deleted: u32,
     bytes: u64,
     vanished: u32,
-    /// UIDs given so far that are in use no more.
+    /// Assigned UIDs that are no longer in use.
     holes: u32,
     /// Messages marked as deleted.
     marked: u32,

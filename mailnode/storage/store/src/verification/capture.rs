@@ -76,7 +76,8 @@ impl MarkWatch {
 }
 
 impl Store {
-    /// Captures the state at the [mark](crate::HistoryStep::Mark) with this id, or else at the latest mark of each group.
+    /// Captures the state at the [mark](crate::HistoryStep::Mark) with this id, or else at the latest mark of each
+    /// group.
     pub fn watch_marks(&self, id: Option<u128>) -> MarkWatch {
         let watch = Arc::new(Watch { id, captures: Mutex::default(), captured: Notify::new() });
         let mut watches = self.0.marks.0.lock();

@@ -40,7 +40,7 @@ pub struct StateDigest {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StateDifference {
-    /// The kinds of records, in words.
+    /// Descriptions of the kinds of records that differ.
     pub kinds: BTreeSet<&'static str>,
     /// The mailboxes with different records.
     pub mailboxes: BTreeSet<MailboxId>,
@@ -81,7 +81,7 @@ impl StateDigest {
         match tag {
             keys::LAST_COMMAND => self.last = records::decode(value)?,
             keys::BODY => {
-                // Where a body lies is not part of the state.
+                // A body's location is not part of the state.
                 let (state, place) = BodyState::split(value)?;
                 self.unhashed += u64::from(state.parts.is_empty() && state.hash.is_none());
                 value = &value[..value.len() - place.len()];

@@ -1,4 +1,4 @@
-//! Compaction gives space back and loses no body, whatever crash comes between its steps.
+//! Compaction reclaims space and loses no body, even with crashes between its steps.
 
 use std::{
     collections::BTreeMap,
@@ -111,7 +111,7 @@ fn deleted_mail_gives_its_space_back_and_the_rest_stays_readable() {
     let expected = all_bodies(&node.store);
     let (before, fingerprint) = (node.bodies.bytes(), node.store.fingerprint(GROUP).unwrap());
 
-    // Nothing may go that the log needs.
+    // Nothing that the log needs may be reclaimed.
     let mut compactor_ = compactor(&node, CompactionPolicy::default());
     assert_eq!(compact_all(&mut compactor_), Compacted::default());
     node.bodies.set_floor(NO_LOG);
@@ -135,7 +135,7 @@ fn deleted_mail_gives_its_space_back_and_the_rest_stays_readable() {
     );
     node.store.audit(GROUP).unwrap();
 
-    // After a restart what is live is counted anew, and is the same.
+    // After a restart the live bytes are recounted, with the same result.
     let space = compactor_.space();
     drop(compactor_);
     let bodies = node.bodies.clone();
@@ -169,7 +169,7 @@ fn whoever_reads_an_older_state_finds_its_bodies() {
     let mut writer = to.store.install(GROUP).unwrap();
     while let Some(chunk) = reader.next_chunk().unwrap() {
         writer.write(chunk).unwrap();
-        // Bodies of a snapshot that is not in force yet are wanted, though nothing refers to them.
+        // The bodies of a snapshot that is not installed yet are needed, although nothing refers to them.
         compact_all(&mut compactor(&to, EVERYTHING));
     }
     writer.finish(reader.position()).unwrap();
@@ -179,7 +179,7 @@ fn whoever_reads_an_older_state_finds_its_bodies() {
 
     drop(reader);
     assert_eq!(compact_all(&mut compactor_).reclaimed_segments, done.compacted_segments);
-    // What the snapshot replaced is counted off.
+    // The bodies that the snapshot replaced are subtracted.
     let counted = compactor(&to, EVERYTHING).space().live_bytes;
     transfer(&node.store, &to.store, GROUP);
     assert!(
@@ -210,16 +210,16 @@ fn a_segment_goes_by_its_share_of_dead_bytes_or_when_the_disk_is_nearly_full() {
 
 #[derive(Debug, Clone)]
 enum Event {
-    /// Applies so many more commands.
+    /// Applies this many more commands.
     Apply(usize),
     Checkpoint,
-    /// One step of compaction, broken off after so many copies.
+    /// One step of compaction, stopped after this many copies.
     Compact(u64),
     /// Takes a snapshot to read later.
     Read,
     /// Ends reading, after having read everything.
     ReadOn,
-    /// Keeps so many batches.
+    /// Keeps this many batches.
     Crash(usize),
 }
 
@@ -300,7 +300,7 @@ proptest! {
     }
 }
 
-/// What of a record's head tells the log index, as these tests write it.
+/// Decodes the log index from a record's head, as these tests write it.
 pub fn command_index(head: &[u8]) -> Result<Option<u64>, String> {
     let index = head.first_chunk::<8>().ok_or("too short")?;
     Ok(Some(u64::from_le_bytes(*index)))
@@ -359,7 +359,7 @@ fn a_real_journal_gives_the_space_of_deleted_mail_back_while_the_rest_is_read() 
             }
         });
         let mut sum = Compacted::default();
-        // A reader delays what is given back; it is there with one of the next steps.
+        // A reader delays recycling until one of the next steps.
         for _ in 0..2000 {
             let done = compactor.step(0, false, &mut go_on).unwrap();
             sum.moved_bytes += done.moved_bytes;

@@ -30,7 +30,7 @@ fn batch(n: u64) -> Vec<(u64, Command)> {
     ops.into_iter().enumerate().map(number).collect()
 }
 
-/// Asks until told to stop; answers how many different states were seen.
+/// Queries until told to stop; returns how many different states were seen.
 fn watch(store: &Store, group: u32, stop: &AtomicBool) -> usize {
     let mut seen = std::collections::BTreeSet::new();
     // On a busy machine the writers may be done before the first look.

@@ -1,4 +1,4 @@
-//! What is left of an index whose unsynced end was lost is what some prefix of the log makes.
+//! An index that lost its unsynced tail holds the result of some prefix of the log.
 
 use std::{
     fs,
@@ -31,7 +31,7 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// Writes batches and answers the fingerprint after each.
+/// Writes batches and returns the fingerprint after each.
 fn written(dir: &Path, checkpoint_after: Option<u64>) -> Vec<[u8; 32]> {
     let node = Node::open(dir);
     let mut fingerprints = vec![node.store.fingerprint(GROUP).unwrap()];
@@ -53,13 +53,13 @@ fn written(dir: &Path, checkpoint_after: Option<u64>) -> Vec<[u8; 32]> {
     fingerprints
 }
 
-/// Opens a damaged index and answers how many batches it holds, all of them whole.
+/// Opens a damaged index and returns how many batches it holds, all of them whole.
 fn batches_left(dir: &Path, fingerprints: &[[u8; 32]]) -> u64 {
     let node = Node::open(dir);
     let position = node.position(GROUP);
     assert_eq!(position % 3, 0, "a batch is there as a whole or not at all");
     assert_eq!(node.store.fingerprint(GROUP).unwrap(), fingerprints[(position / 3) as usize]);
-    // And it goes on from there.
+    // And it continues from there.
     let op = append("INBOX", &[], NO_QUOTA);
     let command = Command { id: CommandId(1 << 90), at: Timestamp(1), op, body: "y".into() };
     assert!(node.apply(GROUP, &[(position + 1, command)])[0].is_ok());
@@ -138,7 +138,7 @@ fn a_hole_in_what_was_not_synced_leaves_the_checkpoint() {
                 drop(store);
                 kept.push(batches_left(&damaged, &fingerprints));
             }
-            // Before the checkpoint: what was safe is gone, and that is said rather than served.
+            // Before the checkpoint: durable data is gone, so opening fails instead of serving the rest.
             Err(StoreError::Damaged(_) | StoreError::Index(_)) => {
                 assert!(kept.is_empty(), "a hole at {hole}, after the checkpoint, is not refused");
                 refused += 1;

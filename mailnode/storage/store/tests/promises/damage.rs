@@ -1,4 +1,4 @@
-//! Bytes from other nodes that are not what was sent: they are understood or refused, and never the end of a node.
+//! Corrupt bytes from other nodes are decoded or rejected, and never crash a node.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{
     world::*,
 };
 
-/// What is done to bytes: some are changed, some put in, and all from some place on cut off.
+/// Damage to bytes: changes, an insertion and a truncation.
 type Damage = (Vec<(Index, u8)>, Option<(Index, Vec<u8>)>, Option<Index>);
 
 fn damage() -> impl Strategy<Value = Damage> {

@@ -1,5 +1,4 @@
-//! The same log makes the same state and the same answers, however it is cut into batches, whatever crashes or
-//! snapshots lie between.
+//! The same log produces the same state and the same replies, however it is batched, and across crashes and snapshots.
 
 use proptest::{collection::vec, prelude::*};
 
@@ -227,7 +226,7 @@ pub fn log(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Vec<(u64, Com
     })
 }
 
-/// Applies a log in batches of the sizes given, again and again; answers the outcomes.
+/// Applies a log in batches of the sizes given, again and again; returns the outcomes.
 fn in_batches(node: &Node, group: u32, log: &[(u64, Command)], sizes: &[usize]) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     let mut rest = log;

@@ -1,4 +1,4 @@
-//! Digests are computed once, and are nobody's but their replica's.
+//! Digests are computed once, and are local to their replica.
 
 use std::sync::{
     Arc,

@@ -137,7 +137,7 @@ fn addresses_resolve_through_aliases_and_catch_all() {
     assert!(
         directory.login(&address("info@a.org")).is_none() && directory.login(&address("x@b.org")).is_none()
     );
-    // Whose it is, and by which names else they may be known; what a catch-all takes is nobody's own.
+    // The owner of an address, and its other names. An address that a catch-all receives has no owner.
     let all = ["Alice@a.org", "Alice@a.net", "info@a.org", "info@a.net"].map(address);
     assert_eq!(directory.names(&address("INFO@a.net")), all);
     assert_eq!(directory.names(&address("anybody@b.org")), [address("anybody@b.org")]);

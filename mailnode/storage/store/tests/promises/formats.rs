@@ -1,4 +1,4 @@
-//! What is of the next version is refused with both versions named, and nothing changes; what is of the present one keeps
+//! Data of the next format version is refused with both versions named, and changes nothing. The current version keeps
 //! its bytes.
 
 use std::collections::BTreeMap;
@@ -203,7 +203,7 @@ pub fn encoded(op: Op, body: &'static [u8]) -> Bytes {
     Command { id: CommandId(1 << 90), at: Timestamp(1_700_000_000_000), op, body: body.into() }.encode()
 }
 
-/// Whoever changes what the bytes of a command mean needs another version of the format, of a higher level: see
+/// A change to the meaning of a command's bytes needs a new format version at a higher level: see
 /// `docs/reference/formats.md`. The hash belongs to the version.
 #[test]
 fn every_kind_of_command_keeps_the_bytes_of_its_format() {
@@ -250,7 +250,8 @@ fn commands_of_the_next_version_stop_the_group_and_change_nothing() {
         };
         let record = node.bodies.record(GROUP, 3, next.clone().into());
         let next = LogCommand { index: 3, command: next.into(), record, offset: 0 };
-        // What comes before it in the same batch is not applied either: it is applied again by a version that knows all.
+        // What comes before it in the same batch is not applied either: it is applied again by a version that knows
+        // all.
         let error = node.store.apply(GROUP, vec![known, next], b"12345678").unwrap_err().to_string();
         assert!(error.contains("format 9") && error.contains("format 8"), "{error}");
     }
@@ -278,7 +279,7 @@ fn messages_of_the_next_version_are_refused_with_both() {
             assert!(error.contains(&format!("format {format}")), "{error}");
         }
     }
-    // Whoever asks learns why.
+    // The reply says why.
     let dir = tempfile::tempdir().unwrap();
     let answer = Node::open(dir.path()).store.query_bytes(GROUP, query.into());
     assert!(

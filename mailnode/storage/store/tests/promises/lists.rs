@@ -1,4 +1,4 @@
-//! What mailing lists promise: who owns an address, and that an expansion serves each member once whatever dies.
+//! Mailing lists: the ownership of addresses, and expansions that serve each member exactly once despite crashes.
 
 use quorumail_store::*;
 
@@ -121,7 +121,7 @@ fn an_address_is_a_lists_or_a_mailbox_and_never_both() {
     node.run_at(0, 2, retire(9), b"").unwrap();
     assert_eq!(directory.resolve(&address("news@example.org")), Resolution::NoSuchUser);
     assert!(directory.lists().is_empty());
-    // What it had sent or taken is still known to be its own, also when a mailbox has its address by now.
+    // Its posts and bounces are still attributed to it, even if a mailbox has its address by now.
     node.run_at(0, 5, put_mailbox("news@example.org", "n@example.org"), b"").unwrap();
     let bounces = address("News-Bounces+t-a=x.org@example.org");
     let sent_by = |id| directory.sending_list(&bounces, |found| found.id == id).map(|found| found.id);
@@ -141,7 +141,7 @@ fn a_deleted_list_comes_back_within_its_grace() {
     node.run_at(0, 2, Op::DeleteDomain("example.org".parse().unwrap()), b"").unwrap();
     drop(node);
 
-    // What it had taken still goes to its members, and into its archive, which nobody reads.
+    // The posts that it accepted still reach its members and its archive, which is hidden.
     let mut node = Node::open(dir.path());
     let directory = node.store.directory();
     assert_eq!(directory.kept_list(before.id), Some(before.clone()));
@@ -160,7 +160,7 @@ fn a_deleted_list_comes_back_within_its_grace() {
     node.run_at(0, 9, put_list(record("news@example.org", &[])), b"").unwrap();
     let next = directory.lists()[0].clone();
     assert_ne!(next.id, before.id, "after the grace the address starts anew");
-    // What the first one had taken and sent is still known to be its own.
+    // The first list's posts and bounces are still attributed to it.
     let bounces = address("news-bounces+t-a=x.org@example.org");
     for list in [after, next] {
         let sent_by = directory.sending_list(&bounces, |found| found.id == list.id);
@@ -285,7 +285,7 @@ fn held_posts_are_bounded() {
     }
     assert!(matches!(node.run_at(GROUP, 5, held(MAX_HELD_POSTS), b"x"), Err(Refusal::Conflict(_))));
     node.store.audit(GROUP).unwrap();
-    // A list that is no more leaves nothing behind.
+    // A removed list leaves nothing behind.
     node.run(Op::ChangeSubscriber { list: LIST, address: address("a@x.org"), change: SubscriberChange::Ask })
         .unwrap();
     assert_eq!(node.store.lists_here(GROUP).unwrap(), [LIST]);
@@ -314,14 +314,15 @@ fn five_bounces_suspend_a_member_until_it_is_resumed() {
     for bounce in 0..4 {
         assert_eq!(change(bounce * day, SubscriberChange::Bounce).unwrap().suspended, None);
     }
-    // What is long past does not count.
+    // Old bounces do not count.
     assert_eq!(change(30 * day, SubscriberChange::Bounce).unwrap().bounces, 1);
     for bounce in 31..35 {
         change(bounce * day, SubscriberChange::Bounce);
     }
     assert_eq!(change(36 * day, SubscriberChange::Bounce).unwrap().suspended, Some(Timestamp(34 * day)));
     assert_eq!(change(37 * day, SubscriberChange::Resume), None);
-    // Who left by mail stays away although the list names it, and who was never named is forgotten.
+    // A member who left by mail stays unsubscribed although the list names the address; one that it never named is
+    // forgotten.
     assert_eq!(
         change(38 * day, SubscriberChange::Leave { listed: true }).unwrap().left,
         Some(Timestamp(38 * day))
@@ -384,7 +385,7 @@ fn a_list_has_an_archive_as_long_as_it_is_asked_for() {
     node.run_at(0, 5, put_archived(true), b"").unwrap();
     node.run_at(0, 6, Op::DeleteList(address("news@example.org")), b"").unwrap();
     assert_eq!((archived(&node), node.store.directory().archived_list(id)), (0, None));
-    // Made anew, it is another list.
+    // A recreated list is another list.
     node.run_at(0, 7, put_list(record("news@example.org", &[])), b"").unwrap();
     assert_eq!(archived(&node), 0);
 }
@@ -415,7 +416,7 @@ fn a_post_is_in_the_archive_once_wherever_its_expansion_begins_again() {
         node.run(archive()).unwrap();
         node.store.audit(GROUP).unwrap();
     }
-    // A leader that did not hear of it begins from nothing, and does nothing.
+    // A leader that missed this starts from the beginning, which has no effect.
     node.run(step(None, &["a@x.org"], None)).unwrap();
     assert_eq!((queued(&node), in_archive(&node)), (vec![], 1));
     node.run(step(Some(""), &["a@x.org"], Some("a@x.org"))).unwrap();
@@ -424,7 +425,7 @@ fn a_post_is_in_the_archive_once_wherever_its_expansion_begins_again() {
     node.run(archive()).unwrap();
     assert_eq!((queued(&node).len(), in_archive(&node)), (1, 1));
     node.store.audit(GROUP).unwrap();
-    // What members do with their copies is nothing to the archive.
+    // The delivery of the members' copies does not affect the archive.
     let [copy] = &node.queue(&Query::QueueList { class: None, limit: 9 })[..] else { panic!("one copy") };
     node.run(Op::UpdateQueue { id: copy.id, done: vec![address("a@x.org")], changed: Vec::new() }).unwrap();
     node.store.audit(GROUP).unwrap();

@@ -203,8 +203,8 @@ fn uids_are_never_reused() {
     assert_eq!(moved, Applied::Copied { uid_validity: inbox.uid_validity, uids: vec![(Uid(3), Uid(4))] });
     assert_eq!(uids(&node.messages(inbox.id)), [4]);
 
-    // A folder that is made again under its old name has a higher UIDVALIDITY, at the same instant and even when
-    // the clock of the proposer went back.
+    // A folder that is recreated under its old name has a higher UIDVALIDITY, at the same instant and even when the
+    // clock of the proposer went back.
     node.run(create("Work")).unwrap();
     let old = node.folder("Work").unwrap();
     node.run(Op::DeleteFolder { mailbox: MAILBOX, folder: "Work".into() }).unwrap();
@@ -370,7 +370,7 @@ fn renaming_a_large_inbox_moves_what_one_command_may_and_the_rest_is_left_to_be_
     let usage = node.usage();
     let rename = || Op::RenameFolder { mailbox: MAILBOX, from: "INBOX".into(), to: "Old".into() };
     assert_eq!(node.run(rename()), Ok(Applied::More));
-    // Nothing is lost or there twice after each step, whoever looks, and nobody can rename there again.
+    // After each step no message is lost or duplicated, and the rename cannot be repeated.
     assert!(matches!(node.run(rename()), Err(Refusal::AlreadyExists(_))));
     let mut moved = STEP;
     loop {

@@ -1,4 +1,4 @@
-//! One mailbox compared, step by step, with a model that a reader can see through.
+//! One mailbox compared, step by step, with a simple model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -151,7 +151,7 @@ impl Model {
         wanted.map(|(uid, message)| (*uid, message.clone())).collect()
     }
 
-    /// What the command makes of the model; an error leaves it for the caller to throw away.
+    /// Applies the command to the model. After an error the caller must discard the model.
     fn run(&mut self, at: i64, op: &Op, body: &[u8]) -> Result<Option<Vec<u32>>, Refused> {
         if self.folders.is_empty() && !matches!(op, Op::DropDeleted { .. }) {
             self.open();
@@ -272,7 +272,7 @@ impl Model {
         }
         folder.source = Some((from, (1..next).collect()));
         (folder.next, folder.end) = (folder.next.max(next), next);
-        // What is there makes way.
+        // Existing messages move to higher UIDs.
         let behind = folder.messages.split_off(&next);
         for message in std::mem::replace(&mut folder.messages, behind).into_values() {
             folder.messages.insert(folder.next, message);

@@ -1,4 +1,4 @@
-//! A body that rots on one replica's disk comes back from another's, and no crash on the way makes it worse.
+//! A body that is corrupt on one replica is repaired from another, and no crash during the repair makes it worse.
 
 use std::{
     fs,
@@ -68,7 +68,7 @@ fn a_lost_body_comes_back_from_another_replica_and_the_state_stays_the_same() {
     assert_ne!(node.store.place_of(GROUP, BodyId(7)).unwrap(), Some(lost.place));
     node.store.audit(GROUP).unwrap();
 
-    // Who comes late changes nothing, and what is gone does not come back.
+    // A late repair changes nothing, and a deleted body does not come back.
     let restored = node.store.place_of(GROUP, BodyId(7)).unwrap();
     node.store.restore(&lost, body.clone()).unwrap();
     assert_eq!(node.store.place_of(GROUP, BodyId(7)).unwrap(), restored);
@@ -172,7 +172,7 @@ fn whoever_meets_a_rotten_body_gets_it_from_the_repair() {
     let left = all_bodies(&node.store);
     assert!(left.len() == 7 && left.iter().all(|(key, body)| expected.get(key) == Some(body)));
 
-    // Nobody has it: the reader is told, and nothing else happens.
+    // No replica has it: the read fails, and nothing else happens.
     node.bodies.rot(&[6; 1000]);
     other.bodies.rot(&[6; 1000]);
     let before = node.store.place_of(GROUP, BodyId(6)).unwrap();
@@ -263,20 +263,20 @@ fn a_scrub_tells_what_is_rotten_and_who_needs_it() {
     let found = disk.findings(1);
     assert_eq!((found.bodies, found.log, found.dead), (vec![first, second], vec![], vec![dead.place.record]));
 
-    // What another replica says is held against the checksum of what was lost.
+    // Another replica's bytes are checked against the checksum of the lost record.
     assert_eq!(disk.bodies.would_mend(&first, &[3; 1000]), Some(true));
     assert_ne!(disk.bodies.would_mend(&first, &[4; 1000]), Some(true));
     disk.store.restore(&first, vec![3; 1000].into()).unwrap();
     let found = disk.findings(1);
     assert_eq!((found.bodies, found.dead.len()), (vec![second], 2), "what it lay in is dead now");
 
-    // Without the side index as well, the tables of bodies know what should be there.
+    // Even without the side index, the body tables list the segment's bodies.
     fs::remove_file(disk.segment(1).with_extension("seg.idx")).unwrap();
     assert_eq!(disk.findings(1).bodies, [second]);
     disk.store.restore(&second, vec![4; 1000].into()).unwrap();
     assert_eq!(disk.findings(1), Findings::default());
 
-    // And compaction moves what is well, so that the segment goes.
+    // Compaction moves the intact bodies, so that the segment is recycled.
     let mut compactor = Compactor::new(disk.store.clone(), Arc::new(disk.bodies.clone()), EVERYTHING);
     for _ in 0..10 {
         compactor.step(0, true, &mut |_| ControlFlow::Continue(())).unwrap();

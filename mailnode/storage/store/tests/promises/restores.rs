@@ -1,5 +1,4 @@
-//! What comes back from a backup or from elsewhere comes once, under the UIDs that were promised; and the walk that it
-//! comes from.
+//! Restores and imports add each message once, under the reserved UIDs; and the export that they read from.
 
 use std::ops::ControlFlow;
 
@@ -85,7 +84,7 @@ fn a_lost_folder_comes_back_under_its_identity_and_new_mail_gets_other_uids() {
     assert_eq!(found.iter().map(|meta| meta.uid.0).collect::<Vec<_>>(), [3, 17, 40, 50]);
     assert_eq!((found[0].internal_date, &found[0].flags), (Timestamp(77), &flags(&["\\Seen", "$work"])));
     assert_eq!((inbox.messages, inbox.unseen, inbox.bytes), (4, 1, 12));
-    // A client that knew the folder before it was lost hears that all is to be listed again.
+    // A client that knew the lost folder must list all messages again.
     assert_eq!(node.changes(inbox.id, ModSeq(4_000)).vanished, None);
     assert!(node.run(create("later")).is_ok());
     assert!(node.folder("later").unwrap().uid_validity > SOURCE);
@@ -104,7 +103,7 @@ fn a_lost_folder_comes_back_under_its_identity_although_mail_came_before_its_tur
     let ready = node.folder("INBOX").unwrap();
     assert_eq!((ready.id, ready.uid_validity, ready.uid_next), (before.id, SOURCE, Uid(52)));
     node.store.audit(GROUP).unwrap();
-    // A client that knew the folder before it was lost hears of what came since.
+    // A client that knew the lost folder sees the changes since.
     let changes = node.changes(ready.id, ModSeq(5_000));
     let changed: Vec<_> = changes.changed.iter().map(|meta| meta.uid.0).collect();
     assert_eq!((changes.vanished, changed), (None, vec![50, 51]));
@@ -186,7 +185,7 @@ fn a_folder_in_use_is_never_overwritten() {
     for op in [reclaim("INBOX", source(10, false)), reclaim("imported", source(10, true))] {
         assert!(matches!(node.run(op), Err(Refusal::Conflict(_))));
     }
-    // Its own backup: what is there is there, what is gone stays gone.
+    // Its own backup: present messages stay, and expunged ones stay expunged.
     let own = FolderSource { uid_validity: before.uid_validity, ..source(10, true) };
     node.run(folder("INBOX", Some(own))).unwrap();
     let place = |uid| RestorePlace::Uid { source: before.uid_validity, uid: Uid(uid) };
@@ -228,7 +227,7 @@ fn over_quota_is_refused_and_goes_on_when_there_is_room() {
     assert_eq!(run(&mut node, tight), Err(Refusal::OverQuota));
     assert_eq!(node.usage(), Usage::default());
     assert!(run(&mut node, Quota { bytes: 11, messages: 1 }).is_ok());
-    // What is there already needs no room.
+    // A message that is already present needs no quota.
     assert!(matches!(run(&mut node, tight), Ok(Applied::Restored { was: RestoredAs::There, .. })));
     node.store.audit(GROUP).unwrap();
 }
@@ -263,7 +262,7 @@ fn an_import_repeated_after_any_time_makes_no_duplicate_until_its_folder_is_dele
         let query = Query::Imported { mailbox: MAILBOX, folder: folder.to_owned(), sources: vec![8, 9, 7] };
         node.store.query(GROUP, &query)
     };
-    // Far beyond what is remembered of commands.
+    // Far beyond the deduplication window.
     node.index += 2 * REMEMBERED_COMMANDS;
     assert_eq!(known(&node, "old"), Reply::Imported(vec![true, false, true]));
     assert_eq!(known(&node, "none"), Reply::Imported(vec![false; 3]));
@@ -317,7 +316,7 @@ fn messages_of_one_command_get_uids_in_their_order_and_each_comes_once() {
     expunge(&mut node, "INBOX", 3);
     let again = take_in(&mut node, &[3, 1, 2, 4], NO_QUOTA);
     assert_eq!(again, [there(2), gone(3), there(4), new(5)]);
-    // There is room for one more, and what is there already needs none.
+    // The quota allows one more, and a message that is already present needs none.
     let last = take_in(&mut node, &[5, 6, 4], Quota { bytes: 0, messages: 5 });
     assert_eq!(last, [new(6), Err(Refusal::OverQuota), there(5)]);
 
@@ -351,7 +350,7 @@ fn what_waited_comes_back_once_also_when_it_is_gone_by_then() {
         })))
     };
     let again = |node: &mut Node| {
-        // Far beyond what is remembered of commands.
+        // Far beyond the deduplication window.
         node.index += 2 * REMEMBERED_COMMANDS;
         for op in [queued(), post()] {
             assert!(matches!(node.run_at(GROUP, AT, op, b"again"), Err(Refusal::AlreadyExists(_))));
@@ -428,7 +427,7 @@ fn a_special_use_that_is_taken_is_left_where_it_is() {
     assert!(!node.folder("Bin").unwrap().subscribed);
 }
 
-/// Everything that a walk over a mailbox tells.
+/// Everything that the export of a mailbox returns.
 fn walk(store: &Store) -> Vec<(FolderInfo, Vec<(MessageMeta, Bytes)>)> {
     let Some(export) = store.export(GROUP).unwrap() else { return Vec::new() };
     let folders = export.folders(MAILBOX).unwrap();
@@ -524,7 +523,7 @@ fn a_walk_tells_the_queue_and_the_directory() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// What a walk tells, restored into an empty mailbox in any order and with any part repeated, is what there was.
+    /// An export that is restored into an empty mailbox, in any order and with any part repeated, equals the original.
     #[test]
     fn a_mailbox_restored_from_a_walk_is_equal(
         steps in vec((crate::determinism::mailbox_op(1), vec(any::<u8>(), 0..30)), 1..60),
@@ -533,11 +532,11 @@ proptest! {
         let mut from = in_memory();
         for (mut op, body) in steps {
             crate::model::set_mailbox(&mut op);
-            // Refused or not: both are part of a mailbox' life.
+            // Refused or not: both are part of a mailbox's history.
             let _ = from.run_at(GROUP, 1_000, op, &body);
         }
         let wanted = walk(&from.store);
-        // A mailbox that is new: what is made with it is there already.
+        // A new mailbox already has its default folders.
         let mut to = in_memory();
         let mut work = Vec::new();
         for (info, messages) in &wanted {

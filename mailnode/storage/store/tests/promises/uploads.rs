@@ -19,7 +19,7 @@ fn appended(upload: UploadId, chunks: u32) -> Op {
     with_upload(upload, chunks, append("INBOX", &[], NO_QUOTA))
 }
 
-/// Three chunks of an upload; answers the whole.
+/// Three chunks of an upload; returns the whole.
 fn send(node: &mut Node, upload: UploadId) -> Vec<u8> {
     let parts = [vec![b'a'; 1000], vec![b'b'; 500], vec![b'c'; 7]];
     for (number, part) in (0..).zip(&parts) {
@@ -66,7 +66,7 @@ fn chunks_become_one_body_that_is_read_copied_and_dropped_as_any_other() {
     assert_eq!(read(&to, Uid(2), 0).unwrap(), whole);
     assert_eq!(to.store.fingerprint(GROUP).unwrap(), node.store.fingerprint(GROUP).unwrap());
 
-    // Compaction moves the chunks, and gives them back with the last copy.
+    // Compaction moves the chunks, and reclaims them with the last copy.
     node.bodies.set_floor(u32::MAX.into());
     let mut compactor =
         Compactor::new(node.store.clone(), node.bodies.clone(), CompactionPolicy { dead_share: 0.01 });

@@ -1,4 +1,4 @@
-//! What is deleted is kept for a time, comes back when it is asked for, and goes for good when its time is over.
+//! Deleted mail is kept for a time, can be undeleted, and is dropped permanently when it expires.
 
 use bytes::Bytes;
 use quorumail_store::*;
@@ -156,7 +156,7 @@ fn its_time_over_it_goes_for_good_and_its_space_with_it() {
     assert_eq!(node.run(undelete(&[1, 2], "", NO_QUOTA)), Ok(Applied::Undeleted { messages: 0 }));
     assert_eq!(node.run(drop_deleted()), Ok(Applied::Done));
     assert_eq!((numbers(&node), due(&node, i64::MAX)), (vec![], vec![]));
-    // Numbers are not given again.
+    // Numbers are not reused.
     let uid = node.append("INBOX", b"later");
     expunge(&mut node, 5000, inbox, &[uid]);
     assert_eq!(numbers(&node), [4]);

@@ -47,13 +47,13 @@ impl MemoryBodies {
         position
     }
 
-    /// Says that the log needs nothing before this segment.
+    /// Declares that the log needs nothing before this segment.
     pub fn set_floor(&self, segment: u64) {
         let mut records = self.records.lock().unwrap();
         records.floor = records.floor.max(segment);
     }
 
-    /// Makes every record that holds these bytes unreadable; answers how many.
+    /// Makes every record that holds these bytes unreadable; returns how many.
     pub fn rot(&self, bytes: &[u8]) -> usize {
         let mut records = self.records.lock().unwrap();
         let holds = |payload: &Bytes| payload.windows(bytes.len()).any(|window| window == bytes);
@@ -323,7 +323,7 @@ impl Node {
         }
     }
 
-    /// All deleted messages that are kept, with so many of their octets, read three at a time.
+    /// All deleted messages that are kept, with this many of their octets, read three at a time.
     pub fn deleted(&self, prefix: u32) -> Vec<DeletedMessage> {
         let (mut all, mut after) = (Vec::new(), 0);
         loop {
@@ -387,7 +387,7 @@ pub fn copy(folder: FolderId, uids: &[Uid], to: &str, remove: bool, quota: Quota
     Op::Copy { mailbox: MAILBOX, folder, uids: uids.to_vec(), to: to.to_owned(), remove, quota }
 }
 
-/// Lets go for good what was deleted: nothing is kept any more.
+/// Permanently drops all deleted mail.
 pub fn drop_deleted() -> Op {
     Op::DropDeleted { mailbox: MAILBOX, before: Timestamp(i64::MAX) }
 }
