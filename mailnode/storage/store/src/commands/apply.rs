@@ -8,18 +8,20 @@ use crate::{
     QuarantineChange, QueueId, Refusal, StoreError, StoredKeys, Timestamp, UploadId,
     body_store::{
         body_table::{Arrived, Content},
-        chunks,
+        chunks, shared_bodies,
     },
     commands::operations,
     database::txn::{Txn, View},
-    delivery::{lists, queue},
-    directory::{accounts, lifecycle},
+    delivery::{delayed_sending, greylist, lists, queue, queue_parameters, reports, sending},
+    directory::{accounts, credentials, lifecycle, mail_settings, security, sharing},
     encode_outcome,
     error::Stop,
     keys,
+    lineage::{demotion, history},
     mailboxes::{
+        desk,
         folders::{self, Mailbox},
-        restore,
+        restore, threads,
     },
     moves::{self, Admission},
     store::LogCommand,
@@ -45,7 +47,7 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
     let (index, id, uploads) = (log.index, command.id, command.operation.uploads());
     let has_history = txn.level >= crate::HISTORY_LEVEL;
     if has_history {
-        crate::lineage::history::advance(txn, index, command.at, command.proposer)?;
+        history::advance(txn, index, command.at, command.proposer)?;
     }
     txn.body = has_history.then(|| command.body.clone());
     if let Operation::History(crate::HistoryStep::Mark { id }) = command.operation {
@@ -64,7 +66,7 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         discard(txn, &uploads)?;
         return Ok(outcome);
     }
-    if crate::lineage::demotion::refuses(txn, &command.operation)? {
+    if demotion::refuses(txn, &command.operation)? {
         return Ok(encode_outcome(&Err(Refusal::sealed())));
     }
     let place = log
@@ -87,7 +89,7 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
         };
     if let Some(mailbox) = admission.mailbox.filter(|_| outcome.is_ok()) {
         for link in command.replies {
-            crate::mailboxes::threads::record(txn, mailbox, link, command.at)?;
+            threads::record(txn, mailbox, link, command.at)?;
         }
     }
     let outcome = encode_outcome(&outcome);
@@ -102,7 +104,7 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
 fn skips_active_script(txn: &Txn<'_>, op: &Op) -> Result<bool, StoreError> {
     match op {
         Op::WithUpload { op, .. } | Op::WithSharedBody { op, .. } => skips_active_script(txn, op),
-        Op::Unfiltered { mailbox, .. } => match crate::mailboxes::desk::require_no_script(txn, *mailbox) {
+        Op::Unfiltered { mailbox, .. } => match desk::require_no_script(txn, *mailbox) {
             Ok(()) => Ok(false),
             Err(Stop::Refused(_)) => Ok(true),
             Err(Stop::Failed(error)) => Err(error),
@@ -242,11 +244,11 @@ pub(crate) fn execute(
             execute(txn, group, at, encoded, *op, arrived)
         }
         Op::Unfiltered { mailbox, op } => {
-            crate::mailboxes::desk::require_no_script(txn, mailbox)?;
+            desk::require_no_script(txn, mailbox)?;
             execute(txn, group, at, encoded, *op, arrived)
         }
         Op::WithSharedBody { shared, op } => {
-            crate::body_store::shared_bodies::apply(txn, &arrived, shared, *op, |txn, op, body| {
+            shared_bodies::apply(txn, &arrived, shared, *op, |txn, op, body| {
                 execute(txn, group, at, encoded, op, body)
             })
         }
@@ -297,21 +299,15 @@ pub(crate) fn execute(
         Op::ForgetMailbox(id) => lifecycle::forget_mailbox(txn, id),
         Op::PurgeMailbox(mailbox) => folders::purge(txn, group, mailbox, at),
         Op::Enqueue(entry) => queue::enqueue(txn, group, entry, arrived),
-        Op::WarnOfDelay { id, warning } => {
-            crate::delivery::queue_parameters::warn_of_delay(txn, group, id, warning, arrived)
-        }
+        Op::WarnOfDelay { id, warning } => queue_parameters::warn_of_delay(txn, group, id, warning, arrived),
         Op::Greylist { key, passed, expires } => {
-            crate::delivery::greylist::record(txn, crate::GreylistEntry { key, passed, since: at, expires })
+            greylist::record(txn, crate::GreylistEntry { key, passed, since: at, expires })
         }
         Op::CountRecipients { mailbox, recipients, limit } => {
-            crate::delivery::sending::count(txn, mailbox, recipients, limit, at)
+            sending::count(txn, mailbox, recipients, limit, at)
         }
-        Op::PostponeQueued { id, due, until } => {
-            crate::delivery::delayed_sending::postpone(txn, group, id, due, until)
-        }
-        Op::CancelQueued { id, due, commit } => {
-            crate::delivery::delayed_sending::cancel(txn, group, (id, due), commit, at)
-        }
+        Op::PostponeQueued { id, due, until } => delayed_sending::postpone(txn, group, id, due, until),
+        Op::CancelQueued { id, due, commit } => delayed_sending::cancel(txn, group, (id, due), commit, at),
         Op::UpdateQueue { id, done, changed } => queue::update(txn, group, id, &done, changed),
         Op::PutList { record, partitions } => {
             accounts::put_list(txn, source.record(record)?, partitions, at, None)
@@ -322,27 +318,25 @@ pub(crate) fn execute(
         Op::DeleteList(address) => accounts::delete_list(txn, &address, None),
         Op::RetireList { address, purge_at } => accounts::delete_list(txn, &address, Some(purge_at)),
         Op::ForgetRetiredList { address, list } => accounts::forget_list(txn, &address, list, at),
-        Op::AddReport(report) => crate::delivery::reports::add(txn, &report, at),
-        Op::DropReports => crate::delivery::reports::drop_expired(txn, at),
+        Op::AddReport(report) => reports::add(txn, &report, at),
+        Op::DropReports => reports::drop_expired(txn, at),
         Op::CommitRecords(commit) => {
             if commit.writes.iter().any(|write| crate::mailbox_data::is_announced(&write.key))
                 && let Some(mailbox) = crate::mailbox_data::owner(&commit.space)
             {
                 txn.effects.changes.push(crate::Change::FolderList { group, mailbox });
             }
-            crate::mailboxes::desk::commit(txn, commit, at)
+            desk::commit(txn, commit, at)
         }
         Op::SetPassword { mailbox, password, change } => {
-            crate::directory::credentials::set_password(txn, mailbox, password, &change)
+            credentials::set_password(txn, mailbox, password, &change)
         }
-        Op::RecordLogins(histories) => crate::directory::credentials::record_logins(txn, histories),
-        Op::ChangeSecurity { mailbox, by, change } => {
-            crate::directory::security::change(txn, mailbox, by, change, at)
-        }
+        Op::RecordLogins(histories) => credentials::record_logins(txn, histories),
+        Op::ChangeSecurity { mailbox, by, change } => security::change(txn, mailbox, by, change, at),
         Op::SetMailSettings { mailbox, settings, restore } => {
-            crate::directory::mail_settings::set(txn, mailbox, settings, restore)
+            mail_settings::set(txn, mailbox, settings, restore)
         }
-        Op::ChangeAcl { mailbox, change } => crate::directory::sharing::change_acl(txn, mailbox, change),
+        Op::ChangeAcl { mailbox, change } => sharing::change_acl(txn, mailbox, change),
         Op::Found(founding) => accounts::found(txn, founding),
         Op::ExpectAccounts(until) => accounts::expect(txn, until),
         Op::PostToList(post) => lists::post(txn, group, post, arrived),

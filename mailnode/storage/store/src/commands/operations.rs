@@ -4,10 +4,19 @@ use bytes::Bytes;
 
 use crate::{
     Applied, HistoryStep, Operation, Refusal, Timestamp,
-    body_store::{body_table::Arrived, chunks},
-    commands::apply,
+    body_store::{
+        body_hashes,
+        body_table::{self, Arrived},
+        chunks,
+    },
+    cold_storage::base,
+    commands::{apply, preconditions},
     database::txn::Txn,
+    delivery::{queue_origin, sending},
+    directory::{legal_hold, lifecycle, references, renames, reserved_ids, security, sign_on},
     error::Stop,
+    lineage::{demotion, generations, takeover},
+    mailboxes::{flags, folder_name, folders, restore, vault},
 };
 
 /// Applies the operation of the command `encoded`. The caller rolls a refused one back.
@@ -35,48 +44,36 @@ pub(crate) fn execute(
             if let Some(op) = after {
                 execute(txn, group, at, encoded, Operation::Base(*op), arrived)?;
             }
-            crate::directory::security::seal_totp(txn, mailbox, replaces, placeholder, &sealed)
+            security::seal_totp(txn, mailbox, replaces, placeholder, &sealed)
         }
-        Operation::BindSignOn { mailbox, binding } => crate::directory::sign_on::bind(txn, mailbox, binding),
+        Operation::BindSignOn { mailbox, binding } => sign_on::bind(txn, mailbox, binding),
         Operation::Guarded { conditions, operation } => {
-            crate::commands::preconditions::check(txn, operation.mailbox(), &conditions)?;
+            preconditions::check(txn, operation.mailbox(), &conditions)?;
             execute(txn, group, at, encoded, *operation, arrived)
         }
         Operation::EditMessages { mailbox, edits, quota } => {
-            crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?
-                .edit_messages(edits, quota, arrived)
+            folders::Mailbox::open(txn, group, mailbox, at)?.edit_messages(edits, quota, arrived)
         }
         Operation::RemoveMessages { mailbox, folder, uid_validity, uids } => {
-            crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?.remove_messages(
-                folder,
-                uid_validity,
-                uids,
-            )
+            folders::Mailbox::open(txn, group, mailbox, at)?.remove_messages(folder, uid_validity, uids)
         }
         Operation::SetSpecialUse { mailbox, folder, special_use } => {
-            crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?
-                .set_special_use(folder, special_use)
+            folders::Mailbox::open(txn, group, mailbox, at)?.set_special_use(folder, special_use)
         }
-        Operation::RestoreReferences { mailbox, previous } => {
-            crate::directory::references::restore(txn, mailbox, previous)
-        }
+        Operation::RestoreReferences { mailbox, previous } => references::restore(txn, mailbox, previous),
         Operation::LapseReference { setting, address, vacated } => {
-            crate::directory::references::lapse(txn, setting, &address, vacated)
+            references::lapse(txn, setting, &address, vacated)
         }
-        Operation::SetBase { repository, backup, index, at } => crate::cold_storage::base::set(
-            txn,
-            arrived.id.0,
-            crate::Base::new(&repository, &backup, index, at),
-        ),
+        Operation::SetBase { repository, backup, index, at } => {
+            base::set(txn, arrived.id.0, crate::Base::new(&repository, &backup, index, at))
+        }
         Operation::TakeOver { successor, step } => {
-            crate::lineage::takeover::step(txn, group, (at, arrived.id.0), successor, step)
+            takeover::step(txn, group, (at, arrived.id.0), successor, step)
         }
         Operation::Demote { version, is_sealed, successor } => {
-            crate::lineage::demotion::apply(txn, group, crate::Demotion { version, is_sealed, successor, at })
+            demotion::apply(txn, group, crate::Demotion { version, is_sealed, successor, at })
         }
-        Operation::SetLegalHold { mailbox, is_held } => {
-            crate::directory::legal_hold::set(txn, mailbox, is_held, at)
-        }
+        Operation::SetLegalHold { mailbox, is_held } => legal_hold::set(txn, mailbox, is_held, at),
         Operation::RestoreDeletedMailbox {
             identity,
             record,
@@ -86,13 +83,7 @@ pub(crate) fn execute(
             purge_at,
         } => {
             let record = crate::tagged::Lossless::extended(record, &extension);
-            crate::directory::lifecycle::restore_deleted(
-                txn,
-                identity,
-                record,
-                partitions,
-                (deleted_at, purge_at),
-            )
+            lifecycle::restore_deleted(txn, identity, record, partitions, (deleted_at, purge_at))
         }
         Operation::RestoreDeletedMessage {
             identity,
@@ -104,19 +95,19 @@ pub(crate) fn execute(
             internal_date,
             flags,
         } => {
-            let kept = crate::mailboxes::vault::Kept {
+            let kept = vault::Kept {
                 deleted_at,
-                folder: crate::mailboxes::folder_name::normalize(&folder)?,
+                folder: folder_name::normalize(&folder)?,
                 uid,
                 internal_date,
-                flags: crate::mailboxes::flags::FlagSet::at_level(&flags, txn.level)?,
-                body: crate::body_store::body_table::Body { id: arrived.id, len: arrived.len },
+                flags: flags::FlagSet::at_level(&flags, txn.level)?,
+                body: body_table::Body { id: arrived.id, len: arrived.len },
             };
-            crate::mailboxes::restore::bring_back_once(txn, crate::QueueId(identity))?;
-            crate::body_store::body_table::add(txn, &arrived);
-            crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?.restore_deleted(number, kept)
+            restore::bring_back_once(txn, crate::QueueId(identity))?;
+            body_table::add(txn, &arrived);
+            folders::Mailbox::open(txn, group, mailbox, at)?.restore_deleted(number, kept)
         }
-        Operation::SetStaff { desk, staff } => crate::directory::references::set_staff(txn, desk, staff),
+        Operation::SetStaff { desk, staff } => references::set_staff(txn, desk, staff),
         Operation::WithUpload { upload, chunks, operation } => {
             if !operation.takes_body() {
                 return Err(Refusal::Invalid("the command takes no body".to_owned()).into());
@@ -125,31 +116,25 @@ pub(crate) fn execute(
             execute(txn, group, at, encoded, *operation, arrived)
         }
         Operation::WithOrigin { origin, op } => {
-            let id = crate::delivery::queue_origin::entry_of(&op)?;
+            let id = queue_origin::entry_of(&op)?;
             let applied = apply::execute(txn, group, at, encoded, op, arrived)?;
-            crate::delivery::queue_origin::set(txn, id, origin)?;
+            queue_origin::set(txn, id, origin)?;
             Ok(applied)
         }
         Operation::CountRedirects { mailbox, recipients, limit } => {
-            crate::delivery::sending::count_in(txn, crate::keys::REDIRECTED, mailbox, recipients, limit, at)
+            sending::count_in(txn, crate::keys::REDIRECTED, mailbox, recipients, limit, at)
         }
         Operation::ForwardFromQuarantine { mailbox, change, entry, origin } => {
-            let mut mailbox = crate::mailboxes::folders::Mailbox::open(txn, group, mailbox, at)?;
+            let mut mailbox = folders::Mailbox::open(txn, group, mailbox, at)?;
             let applied = mailbox.forward_from_quarantine(change, entry, origin, arrived)?;
             mailbox.save();
             Ok(applied)
         }
-        Operation::RenameMailbox { from, to } => {
-            crate::directory::renames::rename_mailbox(txn, &from, &to, at)
-        }
-        Operation::RenameDomain { from, to } => crate::directory::renames::rename_domain(txn, &from, &to, at),
-        Operation::History(HistoryStep::HashBodies { bodies }) => {
-            crate::body_store::body_hashes::record(txn, bodies)
-        }
-        Operation::History(HistoryStep::ReserveIds { accounts }) => {
-            crate::directory::reserved_ids::reserve(txn, accounts)
-        }
-        Operation::History(step) => crate::lineage::generations::step(txn, group, at, step),
+        Operation::RenameMailbox { from, to } => renames::rename_mailbox(txn, &from, &to, at),
+        Operation::RenameDomain { from, to } => renames::rename_domain(txn, &from, &to, at),
+        Operation::History(HistoryStep::HashBodies { bodies }) => body_hashes::record(txn, bodies),
+        Operation::History(HistoryStep::ReserveIds { accounts }) => reserved_ids::reserve(txn, accounts),
+        Operation::History(step) => generations::step(txn, group, at, step),
         _ => unreachable!("the store applies every operation that the model decodes"),
     }
 }

@@ -22,11 +22,12 @@ use crate::{
         txn::{Txn, View},
     },
     directory::{
-        credentials, entries, references, security, sharing,
+        credentials, entries, epochs, mail_settings, references, renames, security, sharing,
         view::{DeletedList, DirectoryChange, address_keys},
     },
     error::Stop,
     keys,
+    lineage::{demotion, generations},
     store::Change,
     tagged::Lossless,
 };
@@ -107,7 +108,7 @@ pub(crate) fn delete_domain(txn: &mut Txn<'_>, domain: &Domain) -> Result<Applie
     entries::remove(txn, key);
     put_keys(txn, domain, StoredKeys::default());
     put_sts(txn, domain, None);
-    crate::directory::renames::forget_domain(txn, domain)?;
+    renames::forget_domain(txn, domain)?;
     publish_change(txn, DirectoryChange::Domain(domain.clone(), None));
     Ok(Applied::Done)
 }
@@ -345,18 +346,18 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
         all.push(DirectoryChange::Forwarding(mailbox, Some(Arc::new(forwarding.into_inner()))));
     }
     credentials::everything(view, &mut all)?;
-    crate::directory::epochs::everything(view, &mut all)?;
+    epochs::everything(view, &mut all)?;
     references::everything(view, &mut all)?;
     security::everything(view, &mut all)?;
-    crate::directory::mail_settings::everything(view, &mut all)?;
+    mail_settings::everything(view, &mut all)?;
     sharing::everything(view, &mut all)?;
     crate::moves::directory::everything(view, &mut all)?;
-    crate::directory::renames::everything(view, &mut all)?;
+    renames::everything(view, &mut all)?;
     if let Some(value) = view.get(&[keys::FOUNDING])? {
         all.push(DirectoryChange::Founding(records::decode(&value)?));
     }
-    all.extend(crate::lineage::generations::fork(view)?.map(DirectoryChange::Fork));
-    all.push(DirectoryChange::Demotion(crate::lineage::demotion::get(view)?));
+    all.extend(generations::fork(view)?.map(DirectoryChange::Fork));
+    all.push(DirectoryChange::Demotion(demotion::get(view)?));
     if let Some(value) = view.get(&[keys::EXPECTED])? {
         all.push(DirectoryChange::Expected(Some(records::decode(&value)?)));
     }

@@ -9,14 +9,14 @@ use crate::{
     QueueClass, QueueEntry, QueueId, Reply, Selection, StoreError, Timestamp, Uid, Usage,
     body_store::{body_table, repair::Reads},
     database::txn::{SnapshotView, View},
-    delivery::{lists, queue::QueueIndex, queue_parameters},
+    delivery::{greylist, lists, queue::QueueIndex, queue_parameters, reports, sending},
     derived::digests::{Answering, Fresh},
     keys,
     mailboxes::{
-        flag_blocks, folder_marks, folder_name,
+        desk, flag_blocks, flag_ranges, folder_marks, folder_name,
         folders::{self, Folder},
         message_reader::{MessageReader, uid_of},
-        messages, quarantine, vault,
+        messages, multiappend, quarantine, save_date, vault,
     },
     queries::gather::Gather,
     uids,
@@ -84,7 +84,7 @@ pub(crate) fn answer(
             Reply::Messages(found)
         }
         Query::Flags { mailbox, folder, ranges } => {
-            Reply::Flags(crate::mailboxes::flag_ranges::answer(view, *mailbox, *folder, ranges)?)
+            Reply::Flags(flag_ranges::answer(view, *mailbox, *folder, ranges)?)
         }
         Query::Usage(mailboxes) => {
             let usage = |id: &MailboxId| Ok(folders::mailbox_head(view, *id)?.unwrap_or_default().usage());
@@ -102,9 +102,9 @@ pub(crate) fn answer(
             }
         },
         Query::QueueFrom { sender, held, limit } => {
-            Reply::Queue(crate::delivery::sending::queued_from(view, sender, *held, *limit)?)
+            Reply::Queue(sending::queued_from(view, sender, *held, *limit)?)
         }
-        Query::Greylist { keys, now } => Reply::Greylist(crate::delivery::greylist::find(view, keys, *now)?),
+        Query::Greylist { keys, now } => Reply::Greylist(greylist::find(view, keys, *now)?),
         Query::ListPosts(list) => Reply::ListPosts(lists::posts(view, *list)?),
         Query::ListPost { list, post } => match lists::find(view, *list, *post)? {
             None => Reply::ListPost(None),
@@ -119,17 +119,15 @@ pub(crate) fn answer(
         }
         Query::Quarantine(query) => quarantine::answer(&crate::moves::Served(view), &bodies, query)?,
         Query::Reports { domain, since, until } => {
-            Reply::Reports(crate::delivery::reports::page(view, domain, *since, *until)?)
+            Reply::Reports(reports::page(view, domain, *since, *until)?)
         }
-        Query::Records { space, query } => {
-            Reply::Records(crate::mailboxes::desk::answer(view, space, query)?)
-        }
+        Query::Records { space, query } => Reply::Records(desk::answer(view, space, query)?),
         Query::QueueCounts => Reply::QueueCounts(index.counts),
         Query::MarkedDeleted { mailbox, folder } => {
-            Reply::Usage(vec![crate::mailboxes::multiappend::marked_deleted(view, *mailbox, *folder)?])
+            Reply::Usage(vec![multiappend::marked_deleted(view, *mailbox, *folder)?])
         }
         Query::SaveDates { mailbox, folder, uids } => {
-            Reply::SaveDates(crate::mailboxes::save_date::answer(view, *mailbox, *folder, uids)?)
+            Reply::SaveDates(save_date::answer(view, *mailbox, *folder, uids)?)
         }
         Query::Deleted { mailbox, after, limit, prefix } => {
             let (page, kept) = vault::page(view, &bodies, *mailbox, *after, *limit, *prefix)?;
@@ -161,7 +159,7 @@ pub(crate) fn nothing(query: &Query) -> Reply {
         Query::QueueFrom { .. } => Reply::Queue(Vec::new()),
         Query::Greylist { .. } => Reply::Greylist(Vec::new()),
         Query::Reports { .. } => Reply::Reports(Vec::new()),
-        Query::Records { query, .. } => Reply::Records(crate::mailboxes::desk::nothing(query)),
+        Query::Records { query, .. } => Reply::Records(desk::nothing(query)),
         Query::ListPosts(_) => Reply::ListPosts(Vec::new()),
         Query::ListPost { .. } => Reply::ListPost(None),
         Query::SaveDates { uids, .. } => Reply::SaveDates(vec![None; uids.len()]),
