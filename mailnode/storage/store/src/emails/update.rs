@@ -21,18 +21,25 @@ use super::{
     links,
 };
 use crate::{
-    BodyId, FolderId, MailboxId, ModSeq, Store, StoreError, Timestamp, Uid, answers,
-    body_table::{self, Body},
-    digests::{LARGE_READ, LARGE_READS},
-    email_history::{self, Event, EventKey, HistoryHead},
-    folders::{self, Folder},
+    BodyId, FolderId, MailboxId, ModSeq, Store, StoreError, Timestamp, Uid,
+    body_store::{
+        body_table::{self, Body},
+        repair::Reads,
+    },
+    cold_storage::remote::AHEAD_INDEX_BYTES,
+    database::{
+        records::{self, Message},
+        txn::{SnapshotView, Txn, View},
+    },
+    derived::digests::{LARGE_READ, LARGE_READS},
     keys,
-    message_reader::MessageReader,
-    records::{self, Message},
-    remote::AHEAD_INDEX_BYTES,
-    repair::Reads,
-    threads,
-    txn::{SnapshotView, Txn, View},
+    mailboxes::{
+        email_history::{self, Event, EventKey, HistoryHead},
+        folders::{self, Folder},
+        message_reader::MessageReader,
+        threads,
+    },
+    queries::answers,
 };
 
 /// Messages and events after which a step ends. Commands of the partition wait while its batch is committed.
@@ -408,7 +415,7 @@ impl<'a> Update<'a> {
         let email = indexed_email(&self.txn, self.keys, id)?;
         let place = email.places.first().ok_or(StoreError::Damaged("an indexed email has no message"))?;
         let reads = self.store.reads(self.group);
-        // The error has the index rebuilt, which skips the message until it is repaired.
+        // The error causes a rebuild of the index, which skips the message until it is repaired.
         let header = body_table::read(self.view, &reads, place.body, Some(threads::MAX_HEADER_BYTES))?
             .map_err(|_| StoreError::Damaged("an indexed message is unreadable"))?;
         let joined = threads::joined(self.view, self.mailbox, &header)?;

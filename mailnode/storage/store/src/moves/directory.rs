@@ -7,13 +7,19 @@ use std::{
 
 use crate::{
     Applied, Change, MAX_MOVE_REASON_BYTES, MAX_UNFINISHED_MOVES, MailboxId, MoveChange, MoveId, MovePhase,
-    MoveRecord, PartitionId, Refusal, StoreError, Timestamp, accounts,
-    credentials::{decode, live, read},
-    directory::DirectoryChange,
+    MoveRecord, PartitionId, Refusal, StoreError, Timestamp,
+    database::{
+        records,
+        txn::{Txn, View},
+    },
+    directory::{
+        accounts,
+        credentials::{decode, live, read},
+        view::DirectoryChange,
+    },
     error::Stop,
-    keys, records,
+    keys,
     tagged::Message,
-    txn::{Txn, View},
 };
 
 /// The records in memory.
@@ -206,7 +212,7 @@ fn count_unfinished(txn: &mut Txn<'_>, step: i64) -> Result<u64, StoreError> {
     Ok(count)
 }
 
-/// Adds all records, as changes from nothing.
+/// Adds a change for all stored records, to rebuild the in-memory directory.
 pub(crate) fn everything(view: &impl View, all: &mut Vec<DirectoryChange>) -> Result<(), StoreError> {
     view.scan(&[keys::MOVE], &[keys::MOVE], &mut |_, value| {
         let record: MoveRecord = decode(value)?;

@@ -1,19 +1,26 @@
 //! Writes the copy of a mailbox into the target, and removes a copy that is no longer needed.
 //!
 //! The copy's keys are inconsistent with each other until its last page. The references to bodies and the partition's
-//! total of deleted mail are right after every command, so snapshots, compaction, repair and backups need not know of it.
+//! total of deleted mail are right after every command, so snapshots, compaction, repair and backups need not know of
+//! it.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use super::layout::{self, BodyUser};
 use crate::{
     Applied, BodyId, FolderId, MailboxId, MovedRecord, Refusal, Uid,
-    body_table::{self, Arrived, Body},
-    digests,
+    body_store::body_table::{self, Arrived, Body},
+    database::{
+        records,
+        txn::{Txn, View},
+    },
+    derived::digests,
     error::Stop,
-    folders, keys, records,
-    txn::{Txn, View},
-    vault::{self, VaultHead},
+    keys,
+    mailboxes::{
+        folders,
+        vault::{self, VaultHead},
+    },
 };
 
 /// Set in the id of a body that was gone before its mailbox moved, so that it names no body of the target.

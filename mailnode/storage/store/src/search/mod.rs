@@ -1,9 +1,9 @@
 //! The full-text index, which answers substring searches in a folder exactly as a scan of its messages would.
 //!
 //! A folder's index is a set of immutable [segments](segment), each of up to 1,024 messages. It is derived data of this
-//! replica: applying a command never touches it, and its keys lie outside the groups' spaces, so no fingerprint sees them
-//! (see also [portable]). A search compares the segments with the folder as it is now. It ignores messages that are
-//! gone, and indexes or scans those that no segment covers, so results never depend on the index being current.
+//! replica: applying a command never touches it, and its keys lie outside the groups' spaces, so no fingerprint sees
+//! them (see also [portable]). A search compares the segments with the folder as it is now. It ignores messages that
+//! are gone, and indexes or scans those that no segment covers, so results never depend on the index being current.
 
 mod builder;
 mod evaluate;
@@ -24,7 +24,9 @@ pub(crate) use self::{
     portable::{PortableSegment, SegmentImport},
     query::bitmap,
 };
-use crate::{FolderId, IndexStep, MailboxId, Store, StoreError, index::Batch, index_ahead, keys};
+use crate::{
+    FolderId, IndexStep, MailboxId, Store, StoreError, database::index::Batch, derived::index_ahead, keys,
+};
 
 /// Unindexed messages from which a folder is indexed without anybody searching it.
 const BACKGROUND_FROM: u64 = 512;

@@ -1,9 +1,9 @@
 //! The format of a segment, and lookups in it.
 //!
-//! A segment numbers its messages from 0 in the order of their UIDs. Each *section* maps terms to the messages that have
-//! them: the words of bodies, the words of headers, and the whole values of each indexed field. A section is cut into
-//! pages. A page of terms is plain text with a line feed around each term, so one substring search finds all terms that
-//! contain a needle; the page of postings beside it is read only on a hit.
+//! A segment numbers its messages from 0 in the order of their UIDs. Each *section* maps terms to the messages that
+//! have them: the words of bodies, the words of headers, and the whole values of each indexed field. A section is cut
+//! into pages. A page of terms is plain text with a line feed around each term, so one substring search finds all terms
+//! that contain a needle; the page of postings beside it is read only on a hit.
 
 use std::ops::{BitAndAssign, BitOrAssign, Not};
 
@@ -15,8 +15,11 @@ use serde::{Deserialize, Serialize};
 use super::{FolderAddress, pairs, signature};
 use crate::{
     StoreError, UidValidity,
-    index::{Snapshot, Value},
-    keys, records,
+    database::{
+        index::{Snapshot, Value},
+        records,
+    },
+    keys,
 };
 
 /// Raise it when this format or [`quorumail_text::Searchable`] changes; segments of other versions are rebuilt.
