@@ -1,5 +1,4 @@
-//! Bodies of a loaded backup that are wanted in an order that is known: they are fetched ahead of whoever reads them, and those
-//! that lie close together with one request.
+//! Prefetches the bodies of a loaded backup in a known order. Bodies that are close together share one request.
 
 use std::{
     ops::Range,
@@ -22,29 +21,29 @@ use crate::{
 
 /// Longest part of a pack that is fetched with one request, in bytes, unless a single body is longer.
 pub const SPAN_BYTES: u64 = 2 << 20;
-/// So many bytes between two bodies that nobody wants are fetched with them: that costs less than another request.
+/// Up to this many unwanted bytes between two bodies are fetched too, which costs less than another request.
 pub(crate) const GAP_BYTES: u64 = 64 << 10;
-/// Requests under way for one reader.
+/// Concurrent requests for one reader.
 pub(crate) const SPANS_AT_ONCE: usize = 3;
-/// A body that cannot be read is damaged, and the others are read on; but when it took so long to find that out, the
-/// repository has stopped answering, and so would the next ones.
-const STOPPED_AFTER: Duration = Duration::from_secs(20);
+/// An unreadable body counts as damaged, and reading continues. If the read took this long to fail, the repository has
+/// stopped responding, and the next reads would fail too.
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Why a body is not there.
+/// Why a body could not be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Unread {
-    /// It cannot be read, for this reason; others may be.
+    /// This body is unreadable, for this reason. Others may still be readable.
     Lost(String),
     /// The repository has stopped answering.
     Stopped(String),
 }
 
-/// The bodies of a loaded backup, for who reads many of them. Cheap to clone.
+/// The bodies of a loaded backup, for bulk reads. Cheap to clone.
 #[derive(Clone)]
 pub struct LoadedBodies(pub(crate) Arc<RepositoryBodies>);
 
 impl LoadedBodies {
-    /// Reads bodies in this order. Fewest requests are needed when that is the order in which they lie.
+    /// Reads bodies in this order. Storage order needs the fewest requests.
     pub fn read_ahead(&self, places: Vec<BodyRef>) -> ReadAhead {
         let (send, fetched) = mpsc::channel(1);
         if let Some(runtime) = &self.0.runtime {
@@ -55,41 +54,41 @@ impl LoadedBodies {
             };
             runtime.spawn(feed(stream::iter(spans).map(fetch).buffered(SPANS_AT_ONCE), send));
         }
-        let span = Fetched { bodies: 0, found: Found::Nothing };
+        let span = Fetched { bodies: 0, found: SpanData::Nothing };
         ReadAhead { bodies: Arc::clone(&self.0), places: places.into_iter(), fetched, span }
     }
 }
 
-/// Bodies in the order in which they were asked for. To be read by a thread that may block; dropped, it fetches no more. At most
-/// six times [`SPAN_BYTES`] of it are in memory.
+/// Yields bodies in the requested order, and may block the calling thread. Dropping it stops the prefetching. It holds
+/// at most six times [`SPAN_BYTES`] in memory.
 pub struct ReadAhead {
     bodies: Arc<RepositoryBodies>,
     places: vec::IntoIter<BodyRef>,
     fetched: mpsc::Receiver<Fetched>,
-    /// What the next body lies in.
+    /// The span that holds the next body.
     span: Fetched,
 }
 
-/// What was fetched at once.
+/// The result of one request.
 struct Fetched {
-    /// How many of the next bodies it is for.
+    /// How many of the next bodies it covers.
     bodies: usize,
-    found: Found,
+    found: SpanData,
 }
 
-enum Found {
-    /// A part of a pack, and where in it that starts.
+enum SpanData {
+    /// A part of a pack, and its offset in the pack.
     Part(PackId, u64, Bytes),
-    /// Each body is to be asked for alone.
+    /// Each body must be read separately.
     Nothing,
     Stopped(String),
 }
 
 impl ReadAhead {
-    /// The next bodies as one: the pieces in which a large message came.
+    /// Concatenates the next `pieces` bodies, which are the parts of one large message.
     ///
     /// # Errors
-    /// When one of them cannot be read; all are passed over then.
+    /// When one of them cannot be read. All of them are consumed regardless.
     pub fn whole(&mut self, pieces: usize) -> Result<Bytes, Unread> {
         if pieces == 1
             && let Some(only) = self.next()
@@ -107,9 +106,9 @@ impl ReadAhead {
         unread.map_or(Ok(whole.freeze()), Err)
     }
 
-    fn alone(&self, place: BodyRef) -> Result<Bytes, Unread> {
+    fn read_single(&self, place: BodyRef) -> Result<Bytes, Unread> {
         let begun = Instant::now();
-        self.bodies.read(place, None).map_err(|reason| match begun.elapsed() >= STOPPED_AFTER {
+        self.bodies.read(place, None).map_err(|reason| match begun.elapsed() >= STALL_TIMEOUT {
             true => Unread::Stopped(reason),
             false => Unread::Lost(reason),
         })
@@ -122,26 +121,26 @@ impl Iterator for ReadAhead {
     fn next(&mut self) -> Option<Self::Item> {
         let place = self.places.next()?;
         if self.span.bodies == 0 {
-            // Only when the backup is closed does nothing come, and then nothing can be read.
-            let closed = Fetched { bodies: 1, found: Found::Nothing };
+            // The channel ends only when the backup is closed, and then nothing can be read.
+            let closed = Fetched { bodies: 1, found: SpanData::Nothing };
             self.span = self.fetched.blocking_recv().unwrap_or(closed);
         }
         self.span.bodies -= 1;
         Some(match &self.span.found {
-            Found::Part(pack, start, part) => {
+            SpanData::Part(pack, start, part) => {
                 let sealed = slice(part, *start, place.record);
                 let cut_off = || RepositoryError::damaged(pack.object(), "it is truncated");
                 let body = sealed.ok_or_else(cut_off);
                 let body = body.and_then(|sealed| self.bodies.shared.open(*pack, place, sealed));
                 body.map_err(|error| Unread::Lost(error.to_string()))
             }
-            Found::Nothing => self.alone(place),
-            Found::Stopped(reason) => Err(Unread::Stopped(reason.clone())),
+            SpanData::Nothing => self.read_single(place),
+            SpanData::Stopped(reason) => Err(Unread::Stopped(reason.clone())),
         })
     }
 }
 
-/// A record in a part that starts at `start`; none when the part ends before.
+/// Returns a record from a part that starts at `start`, or `None` if the part ends too early.
 fn slice(part: &[u8], start: u64, record: Position) -> Option<&[u8]> {
     let from = usize::try_from(record.offset.checked_sub(start)?).ok()?;
     part.get(from..from.checked_add(record.len as usize)?)
@@ -156,8 +155,8 @@ struct Span {
 }
 
 impl Span {
-    /// Takes a record in when it is close enough, on either side: shared chunks lie before the header fields that
-    /// precede them in a message.
+    /// Extends the span to a record that is close enough on either side: shared chunks are stored before the header
+    /// fields that precede them in a message.
     fn take(&mut self, record: Position) -> bool {
         let (start, end) = (self.range.start.min(record.offset), self.range.end.max(end_of(record)));
         let gap =
@@ -175,13 +174,13 @@ impl Span {
         let found = match reading.origin(self.origin) {
             Some(Origin::Pack(pack)) => {
                 match reading.repository.0.objects.get_range(&pack.object(), self.range).await {
-                    Ok(part) => Found::Part(pack, start, part),
-                    Err(error) if begun.elapsed() >= STOPPED_AFTER => Found::Stopped(error.to_string()),
-                    // Of a disk with bad sectors the rest can be read.
-                    Err(_) => Found::Nothing,
+                    Ok(part) => SpanData::Part(pack, start, part),
+                    Err(error) if begun.elapsed() >= STALL_TIMEOUT => SpanData::Stopped(error.to_string()),
+                    // On a disk with bad sectors, the other bodies may still be readable.
+                    Err(_) => SpanData::Nothing,
                 }
             }
-            _ => Found::Nothing,
+            _ => SpanData::Nothing,
         };
         Fetched { bodies: self.bodies, found }
     }
@@ -191,7 +190,7 @@ fn end_of(record: Position) -> u64 {
     record.offset.saturating_add(record.len.into())
 }
 
-/// Cuts what is wanted, in its order, into what is fetched at once.
+/// Splits the requested bodies into spans, preserving their order.
 fn spans(places: &[BodyRef]) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for BodyRef { record, .. } in places {

@@ -1,8 +1,9 @@
 //! The continuous archive: runs of committed commands between backups, so that any instant in between can be restored.
 //!
-//! A run is contiguous in the log of one group: it starts where the one before ended. Its name tells which part of the log
-//! it holds and up to which instant; inside stand the commands, each with its log index and the proposer's time. Where nothing
-//! happens no runs are made: each node has one object, written again and again, that tells up to which instant that is so.
+//! A run is a contiguous part of one group's log, and starts where the previous run ended. Its name gives its log
+//! indexes and the instant up to which it is complete. It contains the commands, each with its log index and the
+//! proposer's time. An idle group produces no runs: instead, each node overwrites one progress report, which records up
+//! to which instant its groups were idle.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,18 +19,18 @@ use crate::{
     seal::{Kind, MAX_PLAIN},
 };
 
-/// A run is better closed once it has this size, in bytes.
+/// The size at which a run should be closed, in bytes.
 pub const RUN_BYTES: usize = 8 << 20;
-/// The longest time that may be asked for within which what is committed is shipped.
+/// The longest configurable delay between committing a command and shipping it.
 pub const MAX_LAG: Duration = Duration::from_secs(24 * 3600);
-/// Index, time, length.
+/// Length of an entry's header: index, time and length.
 const ENTRY_HEAD: usize = 20;
-/// Below a cluster's part of the archive: what its nodes tell, see [`Repository::tell_shipped`].
+/// The folder of a cluster's archive that holds the progress reports, see [`Repository::tell_shipped`].
 const SHIPPED: &str = "shipped/";
 /// Longest uid of a cluster.
 const MAX_UID: usize = 160;
 
-/// Gathers committed commands of a group.
+/// Collects a group's committed commands into a run.
 #[derive(Debug)]
 pub struct RunBuilder {
     cluster_uid: String,
@@ -51,17 +52,17 @@ pub struct Run {
 /// A run in the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunInfo {
-    /// Of which cluster.
+    /// The cluster's UID.
     pub cluster_uid: String,
-    /// Of which group.
+    /// The group whose log it holds.
     pub group: u32,
     /// The first log index.
     pub first: u64,
-    /// The last log index; one less than `first` in a run that only tells that nothing was committed.
+    /// The last log index; one less than `first` in a run that only records that nothing was committed.
     pub last: u64,
     /// The time of its first command.
     pub first_at: Timestamp,
-    /// Everything that was committed up to this instant is in it or in runs before it.
+    /// Everything that was committed up to this instant is in this run or an earlier one.
     pub last_at: Timestamp,
     /// Length of the object in bytes; 0 before it is shipped.
     pub bytes: u64,
@@ -75,25 +76,25 @@ pub struct ArchivedCommand<'a> {
     pub index: u64,
     /// The proposer's clock.
     pub at: Timestamp,
-    /// As it was proposed.
+    /// The encoded command, as it was proposed.
     pub command: &'a [u8],
-    /// Where it starts in the run's plain bytes.
+    /// Its offset in the run's plaintext.
     pub offset: usize,
 }
 
-/// What a node tells of a group in which nothing is left to be shipped.
+/// A node's progress report for a group that has nothing left to ship.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shipped {
-    /// Which group.
+    /// The group's number.
     pub group: u32,
     /// The log index that is shipped next: everything before it is in runs.
     pub next: u64,
-    /// Everything that was acknowledged up to this instant is.
+    /// Everything that was acknowledged up to this instant is archived.
     pub through: Timestamp,
 }
 
 impl Shipped {
-    /// As a run without commands.
+    /// Converts the report to a run without commands.
     pub(crate) fn as_run(self, cluster_uid: &str) -> Option<RunInfo> {
         Some(RunInfo {
             cluster_uid: cluster_uid.to_owned(),
@@ -108,7 +109,7 @@ impl Shipped {
     }
 }
 
-/// What can be restored: every instant from `earliest` to `latest`.
+/// A restore window: every instant from `earliest` to `latest` can be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Window {
     /// The first instant.
@@ -117,12 +118,12 @@ pub struct Window {
     pub latest: Timestamp,
 }
 
-/// What a backup holds of a group: where runs go on from.
+/// A group's position in a backup, from which runs continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Point {
     /// Raft log index.
     pub log_index: u64,
-    /// When it was taken.
+    /// When the group was copied.
     pub at: Timestamp,
 }
 
@@ -130,8 +131,8 @@ impl RunBuilder {
     /// A run that starts at a log index: the one after the last run's, or after a backup's.
     ///
     /// # Errors
-    /// [`RepositoryError::BadConfiguration`] for a uid that is not made of 1 to 64 letters, digits, dots, hyphens and
-    /// underscores.
+    /// [`RepositoryError::BadConfiguration`] unless the UID consists of 1 to 160 letters, digits, dots, hyphens,
+    /// underscores and slashes.
     pub fn new(cluster_uid: &str, group: u32, first: u64) -> Result<Self, RepositoryError> {
         check_uid(cluster_uid)?;
         let cluster_uid = cluster_uid.to_owned();
@@ -146,10 +147,10 @@ impl RunBuilder {
         })
     }
 
-    /// Adds the next entry of the log; none for one without a command.
+    /// Appends the next log entry. `command` is `None` for an entry without one.
     ///
     /// # Errors
-    /// [`RepositoryError::BadConfiguration`] when it is not the next one, or longer than a run may be.
+    /// [`RepositoryError::BadConfiguration`] if the entry is out of sequence, or would make the run too long.
     pub fn push(&mut self, index: u64, command: Option<(Timestamp, &[u8])>) -> Result<(), RepositoryError> {
         if index != self.next {
             let reason = format!(
@@ -175,7 +176,7 @@ impl RunBuilder {
         Ok(())
     }
 
-    /// Bytes of commands so far; a run of [`RUN_BYTES`] or more is better closed.
+    /// Bytes of commands so far. The run should be closed at [`RUN_BYTES`].
     pub fn bytes(&self) -> usize {
         self.plain.len()
     }
@@ -185,7 +186,7 @@ impl RunBuilder {
         self.next
     }
 
-    /// The run. `through`: everything that was committed up to this instant was pushed, here or before.
+    /// Closes the run. Everything that was committed up to `through` must have been pushed to it or to an earlier run.
     pub fn finish(self, through: Timestamp) -> Run {
         let last_at = self.last_at.max(through);
         let info = RunInfo {
@@ -214,28 +215,28 @@ fn check_uid(cluster_uid: &str) -> Result<(), RepositoryError> {
     Ok(())
 }
 
-/// A uid as a part of a name: on Kubernetes it is `namespace/name`, and a slash would make two of it.
+/// Escapes a UID for an object name. On Kubernetes it is `namespace/name`, and the slash would split the path segment.
 fn in_name(cluster_uid: &str) -> String {
     cluster_uid.replace('_', "_5f").replace('/', "_2f")
 }
 
-/// What the names of a group's runs begin with.
+/// The prefix of a group's runs.
 pub(crate) fn runs_below(cluster_uid: &str, group: u32) -> String {
     format!("archive/{}/{group}/", in_name(cluster_uid))
 }
 
-/// A name that comes behind those of all runs of a group and before those of others that do.
+/// A name that sorts after all runs of a group, and before the runs of the groups that sort later.
 pub(crate) fn behind_runs(cluster_uid: &str, group: u32) -> String {
-    // `0` follows upon `/`.
+    // `0` follows `/` in ASCII.
     format!("archive/{}/{group}0", in_name(cluster_uid))
 }
 
-/// What the names of objects begin with in which nodes tell of a cluster's archive.
+/// The prefix of a cluster's progress reports.
 pub(crate) fn shipped_below(cluster_uid: &str) -> String {
     format!("archive/{}/{SHIPPED}", in_name(cluster_uid))
 }
 
-/// The uid that a part of a name stands for.
+/// The inverse of [`in_name`].
 fn from_name(part: &str) -> Option<String> {
     let mut pieces = part.split('_');
     let mut uid = pieces.next()?.to_owned();
@@ -251,7 +252,7 @@ fn from_name(part: &str) -> Option<String> {
 }
 
 impl RunInfo {
-    /// Whether it only tells that nothing was committed.
+    /// Whether it only records that nothing was committed.
     pub fn is_empty(&self) -> bool {
         self.last < self.first
     }
@@ -263,7 +264,7 @@ impl RunInfo {
         format!("{below}{first:020}-{last:020}-{first_at:013}-{last_at:013}-{salt:08x}")
     }
 
-    /// The run of an object's name.
+    /// Parses an object name.
     pub(crate) fn from_object(name: &str, bytes: u64) -> Option<Self> {
         let (uid, rest) = name.strip_prefix("archive/")?.split_once('/')?;
         let (group, rest) = rest.split_once('/')?;
@@ -283,13 +284,13 @@ impl RunInfo {
     }
 }
 
-/// The uid of the cluster of whose archive a node tells in an object; none for another object.
-pub(crate) fn told_of(name: &str) -> Option<String> {
+/// The UID of the cluster that a progress report belongs to, or `None` if the object is not a report.
+pub(crate) fn report_cluster(name: &str) -> Option<String> {
     let (uid, rest) = name.strip_prefix("archive/")?.split_once('/')?;
     if rest.starts_with(SHIPPED) { from_name(uid) } else { None }
 }
 
-/// The commands in a run's plain bytes, which must be of the log indexes that its name tells, ascending.
+/// Iterates over the commands in a run's plaintext. Their log indexes must ascend, within the range in the run's name.
 pub(crate) fn commands<'a>(
     run: &'a RunInfo,
     plain: &'a [u8],
@@ -330,7 +331,7 @@ fn command_at(plain: &[u8], at: usize) -> Option<ArchivedCommand<'_>> {
     })
 }
 
-/// The runs that lead on from a point without a gap, each further than the one before.
+/// The runs that continue from a point without a gap, each reaching further than the previous one.
 pub fn chain(from: Point, runs: &[RunInfo]) -> Vec<&RunInfo> {
     let mut sorted: Vec<&RunInfo> = runs.iter().collect();
     sorted.sort_unstable_by_key(|run| run.first);
@@ -354,7 +355,7 @@ pub fn chain(from: Point, runs: &[RunInfo]) -> Vec<&RunInfo> {
     chain
 }
 
-/// What can be restored of one group: from each point on as far as runs lead, ascending, overlapping ones joined.
+/// The restore windows of one group: from each point as far as the runs reach. Ascending, with overlaps merged.
 pub fn windows(points: &[Point], runs: &[RunInfo]) -> Vec<Window> {
     let window = |point: &Point| {
         let latest = chain(*point, runs).iter().map(|run| run.last_at).fold(point.at, Timestamp::max);
@@ -363,7 +364,7 @@ pub fn windows(points: &[Point], runs: &[RunInfo]) -> Vec<Window> {
     join(points.iter().map(window).collect())
 }
 
-/// What is in windows of both.
+/// The instants that are in both sets of windows.
 pub fn intersect(some: &[Window], others: &[Window]) -> Vec<Window> {
     let both = some.iter().flat_map(|a| {
         others.iter().map(|b| Window { earliest: a.earliest.max(b.earliest), latest: a.latest.min(b.latest) })
@@ -371,7 +372,7 @@ pub fn intersect(some: &[Window], others: &[Window]) -> Vec<Window> {
     join(both.filter(|window| window.earliest <= window.latest).collect())
 }
 
-/// The same windows, ascending, overlapping ones joined.
+/// Sorts windows and merges those that overlap.
 pub(crate) fn join(mut windows: Vec<Window>) -> Vec<Window> {
     windows.sort_unstable_by_key(|window| (window.earliest, window.latest));
     let mut joined = Vec::<Window>::new();
@@ -385,7 +386,7 @@ pub(crate) fn join(mut windows: Vec<Window>) -> Vec<Window> {
 }
 
 impl Repository {
-    /// Ships a run; it is in the archive on return. Shipped again after an error, it is there twice, which does no harm.
+    /// Uploads a run, which is durable on return. A retry after an error may store it twice, which is harmless.
     pub async fn ship(&self, run: Run) -> Result<RunInfo, RepositoryError> {
         let Run { info, plain } = run;
         let (repository, name) = (self.clone(), info.object());
@@ -411,8 +412,9 @@ impl Repository {
         Ok(runs)
     }
 
-    /// The log index of a group that is to be shipped next: after the last run, or, where there is none, after the newest
-    /// backup, which is the beginning for a partition that was added since; none when there is neither. `known`: that it is not before this one.
+    /// The next log index of a group to ship: the one after the last run or, without runs, after the newest backup. For
+    /// a partition added since that backup, it is the start of the log. `None` if there is neither a run nor a backup.
+    /// `known` is a lower bound.
     pub async fn archive_next(
         &self,
         cluster_uid: &str,
@@ -425,7 +427,7 @@ impl Repository {
         let newest = self.newest(cluster_uid).await?;
         let held =
             newest.map(|newest| newest.group(group).map_or(1, |held| held.log_index.saturating_add(1)));
-        // The last run mostly lies behind the newest backup, and a million before it.
+        // The last run usually starts after the newest backup, and there may be a million runs before that.
         let mut shipped = self.shipped_from(cluster_uid, group, held).await?;
         if shipped.is_none() && held.is_some() {
             shipped = self.shipped_from(cluster_uid, group, None).await?;
@@ -433,7 +435,7 @@ impl Repository {
         Ok(shipped.or(held))
     }
 
-    /// The log index after the last of a group's runs that begin at one or later.
+    /// The log index that follows a group's last run, among those that start at `begin` or later.
     async fn shipped_from(
         &self,
         cluster_uid: &str,
@@ -451,10 +453,10 @@ impl Repository {
         Ok(next)
     }
 
-    /// Tells of the groups that a node ships how far their archive is, in place of what it told before.
+    /// Writes a node's progress report for the groups that it ships, replacing its previous one.
     ///
     /// # Errors
-    /// [`RepositoryError::BadConfiguration`] for a uid that is none, and what writing may answer.
+    /// [`RepositoryError::BadConfiguration`] for an invalid UID, and any write error.
     pub async fn tell_shipped(
         &self,
         cluster_uid: &str,
@@ -468,30 +470,31 @@ impl Repository {
         self.0.objects.put(&name, sealed).await
     }
 
-    /// What a node told last with [`Repository::tell_shipped`]; nothing when that cannot be read.
+    /// A node's last report from [`Repository::tell_shipped`]; empty if that is missing or damaged.
     pub async fn told_shipped(&self, cluster_uid: &str, node: u64) -> Result<Vec<Shipped>, RepositoryError> {
         let name = format!("{}{node}", shipped_below(cluster_uid));
         match self.read_shipped(&name).await {
-            Ok(told) => Ok(told),
+            Ok(reported) => Ok(reported),
             Err(error) if error.is_damage() => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }
 
-    /// What nodes told with [`Repository::tell_shipped`], as runs without commands. One that cannot be read tells nothing:
-    /// the window is the smaller for it, and [`Repository::verify`] names it. Without any, the tips stand in for them.
+    /// The reports from [`Repository::tell_shipped`], as runs without commands. An unreadable report is skipped: that
+    /// shortens the restore window, and [`Repository::verify`] reports it. Without any report, the tips are used
+    /// instead.
     pub(crate) async fn shipped_runs(&self, cluster_uid: &str) -> Result<Vec<RunInfo>, RepositoryError> {
         let mut runs = Vec::new();
         for listed in self.0.objects.list(&shipped_below(cluster_uid)).await? {
-            let told = match self.read_shipped(&listed.name).await {
-                Ok(told) => told,
+            let reported = match self.read_shipped(&listed.name).await {
+                Ok(reported) => reported,
                 Err(error) if error.is_damage() => {
                     tracing::warn!(object = listed.name, %error, "the archive status reported by a node cannot be decoded");
                     continue;
                 }
                 Err(error) => return Err(error),
             };
-            runs.extend(told.into_iter().filter_map(|told| told.as_run(cluster_uid)));
+            runs.extend(reported.into_iter().filter_map(|reported| reported.as_run(cluster_uid)));
         }
         if runs.is_empty() {
             return self.archive_tips(cluster_uid).await;
@@ -505,9 +508,9 @@ impl Repository {
         crate::format::decode(name, &plain)
     }
 
-    /// Runs of groups of a cluster, each from a log index on, and how far nodes told that they lead, by group.
+    /// The runs of a cluster's groups, each from a log index on, together with the progress reports, by group.
     ///
-    /// Boxed: the compiler cannot see otherwise that it can be sent.
+    /// Boxed, because the compiler cannot otherwise prove that the future is `Send`.
     pub(crate) fn runs_of_groups<'a>(
         &'a self,
         cluster_uid: &'a str,
@@ -517,14 +520,14 @@ impl Repository {
             let read = |(group, from): (u32, u64)| async move {
                 Ok::<_, RepositoryError>((group, self.runs_from(cluster_uid, group, from).await?))
             };
-            // First what was told, so that the runs it tells of are in the list.
-            let told = self.shipped_runs(cluster_uid).await?;
+            // Read the reports first, so that the listing includes the runs that they cover.
+            let reported = self.shipped_runs(cluster_uid).await?;
             let mut runs: BTreeMap<u32, Vec<RunInfo>> = futures::stream::iter(groups)
                 .map(read)
                 .buffered(crate::repository::READS_AT_ONCE)
                 .try_collect::<BTreeMap<_, _>>()
                 .await?;
-            for run in told {
+            for run in reported {
                 runs.entry(run.group).or_default().push(run);
             }
             Ok(runs)

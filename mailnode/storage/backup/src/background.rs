@@ -1,4 +1,4 @@
-//! Work that is less urgent than all else here: mail comes first.
+//! Runs work at a low priority, so that mail comes first.
 
 use std::{
     any::Any,
@@ -10,25 +10,26 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::oneshot;
 
-/// The least urgent that there is of what is not idle. nice(2).
+/// The lowest priority short of idle scheduling; see nice(2).
 #[cfg(target_os = "linux")]
-const LEAST: i32 = 19;
+const LOWEST_PRIORITY: i32 = 19;
 
-/// Begins at once, in a thread of its own; what is answered is what it comes to. It goes on when that is dropped.
+/// Starts `work` immediately on its own low-priority thread. The work continues if the future is dropped.
 ///
-/// Not for what others wait for, as the writing of files: a sync of the journal may wait for what anybody writes to its disk. Nor must it
-/// poll what a runtime reads and sends for it: threads that are started for files on the way are as little urgent, and serve mail later.
+/// Do not use it for work that others wait on, such as writing files: a journal sync may wait for any write to its
+/// disk. The work must not poll a runtime's I/O either: blocking threads that it spawns would inherit the low priority,
+/// and serve mail later.
 ///
 /// # Panics
-/// When no thread can be made, as the runtime does for its own, and with what the work panicked with.
+/// If no thread can be spawned, as the runtime does, or if the work panics.
 pub(crate) fn background<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = T> + Send {
-    let (tell, done) = oneshot::channel::<Result<T, Box<dyn Any + Send>>>();
+    let (sender, done) = oneshot::channel::<Result<T, Box<dyn Any + Send>>>();
     let run = move || {
         yield_to_others();
-        // Nobody may wait for it any more.
-        let _ = tell.send(catch_unwind(AssertUnwindSafe(work)));
+        // The receiver may have been dropped.
+        let _ = sender.send(catch_unwind(AssertUnwindSafe(work)));
     };
     thread::Builder::new().name("backup".to_owned()).spawn(run).expect("a thread can be made");
     async {
@@ -39,10 +40,10 @@ pub(crate) fn background<T: Send + 'static>(
     }
 }
 
-/// Runs work that blocks on a thread of the runtime for such, with the priority of everybody.
+/// Runs blocking work on the runtime's blocking pool, at normal priority.
 ///
 /// # Panics
-/// With what the work panicked with.
+/// If the work panics.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done,
@@ -50,11 +51,12 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     }
 }
 
-/// On Linux, alone, each thread has a nice value of its own (setpriority(2)); it never gets back what it gave up. Not the policy for idle
-/// threads (sched(7)): their reads are idle as well, wait on a busy disk for ten seconds each, and whoever needs the same page waits with them.
+/// Only on Linux does each thread have its own nice value (setpriority(2)), and it cannot lower that again. The idle
+/// policy (sched(7)) is unsuitable: it also gives reads idle priority, so each waits ten seconds on a busy disk and
+/// blocks every thread that needs the same page.
 #[cfg(target_os = "linux")]
 fn yield_to_others() {
-    if let Err(error) = rustix::process::setpriority_process(None, LEAST) {
+    if let Err(error) = rustix::process::setpriority_process(None, LOWEST_PRIORITY) {
         tracing::debug!(%error, "failed to lower the priority of a backup thread; it runs at the same priority as mail");
     }
 }
@@ -62,7 +64,7 @@ fn yield_to_others() {
 #[cfg(not(target_os = "linux"))]
 fn yield_to_others() {}
 
-/// Processor time that the calling thread has taken so far.
+/// The CPU time that the calling thread has used.
 pub(crate) fn processor_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().expect("no thread has taken less than nothing")
 }
@@ -93,7 +95,7 @@ mod tests {
     async fn only_its_own_thread_gives_way() {
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let before = nice();
-        assert_eq!(background(nice).await, LEAST);
+        assert_eq!(background(nice).await, LOWEST_PRIORITY);
         assert_eq!(nice(), before);
     }
 

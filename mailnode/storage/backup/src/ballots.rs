@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crate::{
     Fence, LEASE, Repository, RepositoryError,
     format::{decode, encode, escape},
-    lease::Sign,
+    lease::LeaseTime,
     objects::Listed,
     seal::Kind,
 };
@@ -41,7 +41,7 @@ impl Repository {
 
     /// Returns `None` if a higher ballot has interfered.
     async fn try_ballot(&self, own: &Fence) -> Result<Option<Fence>, RepositoryError> {
-        let (objects, begun) = (&self.0.objects, Sign::now());
+        let (objects, begun) = (&self.0.objects, LeaseTime::now());
         let prefix = format!("ballots/{}/", escape(&own.cluster_uid));
         let round = self.ballots(&prefix).await?.last().and_then(|last| round_of(&prefix, last)).unwrap_or(0);
         let ballot = format!("{prefix}{:0ROUND_DIGITS$}-{:016x}", round + 1, rand::random::<u64>());

@@ -1,4 +1,4 @@
-//! Bodies of a loaded backup: read from the repository when they are asked for, through a small cache of blocks.
+//! Reads the bodies of a loaded backup from the repository on demand, through a small block cache.
 
 use std::{
     collections::HashMap,
@@ -13,29 +13,29 @@ use tokio::runtime::Runtime;
 
 use crate::{PackId, Repository, RepositoryError, archive::RunInfo, pack, seal::Kind};
 
-/// What is read of a pack at once: neighbours are wanted next, as a rule.
+/// Bytes of a pack that are read at once. Neighbouring bodies are usually needed next.
 const BLOCK_BYTES: u64 = 1 << 20;
-/// Blocks and runs that are kept, in bytes.
+/// Capacity of the cache of blocks and runs, in bytes.
 const CACHE_BYTES: usize = 48 << 20;
-/// Threads that open what was read: who restores asks for several mailboxes at a time.
+/// Threads that decrypt fetched data. A restore reads several mailboxes at a time.
 const WORKERS: usize = 2;
 
-/// Where bodies of a loaded backup lie: the segment of their [`BodyRef`] is a number in a table of these.
+/// Where bodies of a loaded backup are stored. The segment of a [`BodyRef`] indexes a table of origins.
 #[derive(Debug, Clone)]
 pub(crate) enum Origin {
     /// The record is a sealed blob in the pack.
     Pack(PackId),
-    /// The record is a command in the run's plain bytes.
+    /// The record is a command in the run's plaintext.
     Run(RunInfo),
-    /// Where it lay could not be read.
+    /// The body's location could not be read.
     Lost(String),
 }
 
-/// Reads bodies by place. The threads that ask wait; what is read runs on a runtime of its own, so that it goes on whatever
-/// runtime they block.
+/// Reads bodies by location. Callers block, so the reads run on a dedicated runtime and progress whichever runtime the
+/// callers are blocking.
 pub(crate) struct RepositoryBodies {
     pub(crate) shared: Arc<Reading>,
-    /// None only while it is dropped.
+    /// `None` only during the drop.
     pub(crate) runtime: Option<Runtime>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Reading {
     pub(crate) repository: Repository,
     origins: RwLock<Vec<Origin>>,
     cache: Mutex<Cache>,
-    /// Held while a run is fetched: several readers want the same one, as a rule.
+    /// Held while a run is fetched, because several readers usually need the same one.
     fetches_run: tokio::sync::Mutex<()>,
 }
 
@@ -72,7 +72,7 @@ impl Cache {
             self.bytes -= old.len();
         }
         while self.bytes > CACHE_BYTES && self.blocks.len() > 1 {
-            // Few are kept: looking at all of them is quick.
+            // The cache has few entries, so a linear scan is fast.
             let oldest = self.blocks.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key);
             if let Some((_, bytes)) = oldest.and_then(|key| self.blocks.remove(&key)) {
                 self.bytes -= bytes.len();
@@ -82,7 +82,7 @@ impl Cache {
 }
 
 impl RepositoryBodies {
-    /// With connections of its own to the repository.
+    /// Opens its own connections to the repository.
     pub(crate) fn new(repository: &Repository) -> Result<Self, RepositoryError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(WORKERS)
@@ -102,7 +102,7 @@ impl RepositoryBodies {
         Ok(Self { shared: Arc::new(shared), runtime: Some(runtime) })
     }
 
-    /// Enters an origin; answers its number.
+    /// Registers an origin and returns its number.
     pub(crate) fn add(&self, origin: Origin) -> u64 {
         let mut origins = self.shared.origins.write();
         origins.push(origin);
@@ -125,7 +125,7 @@ impl Bodies for RepositoryBodies {
         let (answer, read) = mpsc::sync_channel(1);
         let shared = Arc::clone(&self.shared);
         runtime.spawn(async move {
-            // Nobody waits when the reader has gone.
+            // The reader may have gone.
             let _ = answer.send(shared.read(body).await);
         });
         let whole =
@@ -143,12 +143,12 @@ fn unknown() -> RepositoryError {
 }
 
 impl Reading {
-    /// Where the bodies of a segment lie.
+    /// The origin that a segment number stands for.
     pub(crate) fn origin(&self, segment: u64) -> Option<Origin> {
         self.origins.read().get(usize::try_from(segment).unwrap_or(usize::MAX)).cloned()
     }
 
-    /// A body that lies in a pack.
+    /// Decrypts a body from a pack and checks its length.
     pub(crate) fn open(&self, pack: PackId, body: BodyRef, sealed: &[u8]) -> Result<Bytes, RepositoryError> {
         let offset = u32::try_from(body.record.offset).map_err(|_| unknown())?;
         let (_, plain) = pack::open_at(&self.repository.0.keys, Kind::Body, pack, offset, sealed)?;
@@ -180,7 +180,7 @@ impl Reading {
         }
     }
 
-    /// A part of a pack, by way of the blocks that it lies in.
+    /// Reads a part of a pack through the block cache.
     async fn sealed(
         &self,
         origin: u64,

@@ -1,4 +1,5 @@
-//! Chunks of state: the sorted pairs of a group, cut where their keys say so, so that a changed value changes one chunk.
+//! Splits a group's sorted key-value pairs into chunks. The keys determine the boundaries, so that a changed value
+//! changes only one chunk.
 //!
 //! A chunk is a sequence of pairs: length of the key, length of the value (u32, little endian), key, value.
 
@@ -8,22 +9,21 @@ use crate::{RepositoryError, seal::Keys};
 const MIN_BYTES: usize = 64 << 10;
 /// Mean size of chunks.
 const TARGET_BYTES: usize = 256 << 10;
-/// A chunk is cut before it gets longer, unless a single pair is.
+/// Maximum size of a chunk, unless a single pair is longer.
 const MAX_BYTES: usize = 1 << 20;
 const HEAD_LEN: usize = 8;
 
-/// Whether the chunk that holds `filled` bytes ends in front of this pair.
+/// Whether a chunk of `filled` bytes ends before this pair.
 pub(crate) fn is_cut(keys: &Keys, filled: usize, key: &[u8], value: &[u8]) -> bool {
     let pair = HEAD_LEN + key.len() + value.len();
     if filled < MIN_BYTES {
         return false;
     }
-    // As likely for each byte, so that chunks have the same mean size whatever the pairs'.
+    // The probability is the same for each byte, so the mean chunk size does not depend on the size of the pairs.
     let share = (pair as u64) << 32;
     filled + pair > MAX_BYTES || u64::from(keys.cut(key)) < share / (TARGET_BYTES - MIN_BYTES) as u64
 }
 
-/// Appends a pair.
 pub(crate) fn push(chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     for part in [key, value] {
         let len = u32::try_from(part.len()).expect("keys and values of the index are far below 4 GiB");

@@ -1,4 +1,4 @@
-//! Where a repository lies, what opens it, and what using it may cost.
+//! A repository's location, encryption key and resource limits.
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
@@ -15,42 +15,42 @@ const MAX_KEY: usize = 4096;
 /// The byte order mark in UTF-8.
 const BOM: &[u8] = b"\xef\xbb\xbf";
 
-/// All that is needed to use a repository.
+/// Everything that is needed to use a repository.
 #[derive(Debug, Clone)]
 pub struct RepositoryConfig {
-    /// Where it lies.
+    /// Where it is stored.
     pub location: Location,
-    /// What opens it.
+    /// The encryption key.
     pub key: BackupKey,
-    /// What using it may cost.
+    /// Rate limits, timeouts and optional settings.
     pub limits: Limits,
 }
 
-/// Where a repository lies.
+/// Where a repository is stored.
 #[derive(Debug, Clone)]
 pub enum Location {
     /// In an object store.
     S3(S3),
-    /// In a directory, a mounted volume as a rule.
+    /// In a directory, usually a mounted volume.
     Directory(PathBuf),
 }
 
-/// An object store that speaks S3.
+/// An S3-compatible object store.
 #[derive(Clone)]
 pub struct S3 {
-    /// URL, `https://s3.example.org`; with `http` nothing but what is sealed anyway is seen on the way.
+    /// A URL such as `https://s3.example.org`. Backup data is encrypted even over `http`.
     pub endpoint: String,
     /// The bucket, which must exist.
     pub bucket: String,
     /// Path within the bucket; may be empty.
     pub prefix: String,
-    /// Empty: `us-east-1`, which most stores other than AWS take.
+    /// Empty means `us-east-1`, which most stores other than AWS accept.
     pub region: String,
     /// Access key id.
     pub access_key: String,
     /// Secret access key.
     pub secret_key: String,
-    /// Bucket in the path instead of the host's name.
+    /// Puts the bucket in the path instead of the host name.
     pub force_path_style: bool,
     /// PEM of the CAs to trust instead of the system's.
     pub ca_pem: Option<Vec<u8>>,
@@ -59,43 +59,44 @@ pub struct S3 {
 /// Limits and optional settings for using a repository.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// Up and down together, in bytes a second, and what a backup compresses for it; none: as fast as it goes. At least 1 KiB/s.
+    /// Limits uploads plus downloads, and also a backup's compression, in bytes per second. At least 1 KiB/s; `None` is
+    /// unlimited.
     pub bytes_per_second: Option<u64>,
-    /// To what it gives way; none: to nothing.
+    /// Work that takes priority over backups, if any.
     pub gives_way: Option<GivesWay>,
-    /// Ends each long call (a group's backup, a load, a verification, a prune); none: no end.
+    /// The time limit of each long call (a group's backup, a load, a verification, a prune); `None` is unlimited.
     pub deadline: Option<Duration>,
-    /// For how long nothing may be sent or received before a request to the object store is given up. One that moves may take as
-    /// long as it takes.
+    /// A request to the object store fails after this long without sending or receiving data. One that makes progress
+    /// has no time limit.
     pub request_timeout: Duration,
-    /// For so long a failed request is tried again.
+    /// How long a failed request is retried.
     pub retry_for: Duration,
     /// For an object store; `None`: its access key and secret key alone.
     pub temporary_credentials: Option<TemporaryCredentials>,
 }
 
-/// Something more urgent, which says whether it is under way. Meanwhile all backups that give way to it, which use clones of this,
-/// take 1 % of a processor at most.
+/// Signals that more urgent work is running. Meanwhile, all backups that share clones of this value together use at
+/// most 1 % of a CPU.
 #[derive(Clone)]
 pub struct GivesWay(Arc<Urgent>);
 
 struct Urgent {
     is_busy: Box<dyn Fn() -> bool + Send + Sync>,
-    /// When those that give way may go on.
+    /// When throttled backups may continue.
     free: Mutex<Instant>,
 }
 
-/// What is taken while there is something more urgent: one part of so many of a processor's time.
-const GIVING_WAY: u32 = 100;
-/// Who gave way for so long takes twice as much from then on, and twice as much again after each [`STEP`]: where mail is always busy a
-/// backup must end as well, within six hours unless its policy says otherwise.
-const PATIENT: Duration = Duration::from_secs(3 * 3600);
-const STEP: Duration = Duration::from_secs(1800);
-/// Between two looks whether there still is.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// While urgent work runs, backups get one part in this many of a CPU's time.
+const THROTTLE_FACTOR: u32 = 100;
+/// After being throttled this long, a backup's CPU share doubles, and doubles again after each [`THROTTLE_STEP`]. A
+/// backup must finish even if mail is always busy: within six hours, unless its policy says otherwise.
+const FULL_THROTTLE_LIMIT: Duration = Duration::from_secs(3 * 3600);
+const THROTTLE_STEP: Duration = Duration::from_secs(1800);
+/// How often a throttled backup checks whether the urgent work has ended.
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl GivesWay {
-    /// `is_busy` is asked often, and must not block.
+    /// `is_busy` is called often, and must not block.
     pub fn new(is_busy: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(Urgent { is_busy: Box::new(is_busy), free: Mutex::new(Instant::now()) }))
     }
@@ -104,12 +105,14 @@ impl GivesWay {
         (self.0.is_busy)()
     }
 
-    /// Returns once whoever has taken so much of a processor's time may take more, or nothing is more urgent any more. Answers how long
-    /// that was. Who gave way for long `before` gets more.
+    /// Waits until a backup that has used `taken` of CPU time may continue, or until the urgent work ends. Returns the
+    /// time waited. `before` is its total wait so far; a long one raises its share.
     pub(crate) async fn give_way(&self, taken: Duration, before: Duration) -> Duration {
         let begun = Instant::now();
-        let steps = before.checked_sub(PATIENT).map_or(0, |over| 1 + over.as_secs() / STEP.as_secs());
-        let wait = taken * GIVING_WAY.checked_shr(u32::try_from(steps).unwrap_or(u32::MAX)).unwrap_or(0);
+        let steps = before
+            .checked_sub(FULL_THROTTLE_LIMIT)
+            .map_or(0, |over| 1 + over.as_secs() / THROTTLE_STEP.as_secs());
+        let wait = taken * THROTTLE_FACTOR.checked_shr(u32::try_from(steps).unwrap_or(u32::MAX)).unwrap_or(0);
         let turn = {
             let mut free = self.0.free.lock();
             *free = (*free).max(begun) + wait;
@@ -117,11 +120,11 @@ impl GivesWay {
         };
         while Instant::now() < turn {
             if !self.is_busy() {
-                // Turns that nobody waits for any more hold up nobody later.
+                // Abandoned turns must not delay later backups.
                 *self.0.free.lock() = Instant::now();
                 break;
             }
-            tokio::time::sleep_until(turn.min(Instant::now() + LOOK_AGAIN)).await;
+            tokio::time::sleep_until(turn.min(Instant::now() + BUSY_POLL_INTERVAL)).await;
         }
         begun.elapsed()
     }
@@ -173,7 +176,7 @@ impl fmt::Display for Location {
     }
 }
 
-/// What the user keeps to open a repository.
+/// The user's secret that opens a repository.
 #[derive(Clone)]
 pub struct BackupKey {
     kind: Arc<Kind>,
@@ -182,9 +185,9 @@ pub struct BackupKey {
 }
 
 pub(crate) enum Kind {
-    /// 256 bits that nobody can guess.
+    /// 256 random bits.
     Random([u8; 32]),
-    /// Words that people chose; stretched by argon2id.
+    /// A passphrase, stretched with argon2id.
     Passphrase(String),
 }
 
@@ -195,8 +198,8 @@ impl fmt::Debug for BackupKey {
 }
 
 impl BackupKey {
-    /// Reads what a Secret or a file holds: hex or base64 of 32 bytes, 32 bytes that are no text, or a passphrase of at
-    /// least [`MIN_PASSPHRASE`] characters. A byte order mark and white space around text are ignored.
+    /// Parses the content of a Secret or a file: 32 bytes in hex or base64, 32 raw bytes that are not text, or a
+    /// passphrase of at least [`MIN_PASSPHRASE`] characters. A byte order mark and white space around text are ignored.
     ///
     /// # Errors
     /// [`RepositoryError::BadConfiguration`] for everything else.
@@ -238,7 +241,7 @@ impl BackupKey {
         Ok(Kind::Passphrase(text.to_owned()))
     }
 
-    /// What [`BackupKey::parse`] makes the same key of, to hand it on to another program.
+    /// Text that [`BackupKey::parse`] turns into the same key, for passing it to another program.
     pub fn to_text(&self) -> String {
         match self.kind() {
             Kind::Random(key) => BASE64_STANDARD.encode(key),
@@ -254,12 +257,12 @@ impl BackupKey {
         }
     }
 
-    /// What new slots are sealed with.
+    /// The key that seals new slots.
     pub(crate) fn kind(&self) -> &Kind {
         &self.kind
     }
 
-    /// What an existing slot may be sealed with.
+    /// The keys that an existing slot may be sealed with.
     pub(crate) fn kinds(&self) -> impl Iterator<Item = &Kind> {
         std::iter::once(self.kind()).chain(self.with_bom.as_deref())
     }
@@ -298,12 +301,12 @@ mod tests {
             waited +=
                 tokio::join!(one.give_way(taken, Duration::ZERO), other.give_way(taken, Duration::ZERO)).1;
         }
-        assert_eq!(begun.elapsed().as_millis(), 20 * u128::from(GIVING_WAY));
+        assert_eq!(begun.elapsed().as_millis(), 20 * u128::from(THROTTLE_FACTOR));
         assert_eq!(waited, begun.elapsed(), "the other always comes last");
         let minutes = |minutes: u64| Duration::from_secs(minutes * 60);
         for (before, part) in [(179, 1), (180, 2), (209, 2), (210, 4), (240, 8)] {
             let wait = one.give_way(taken, minutes(before)).await;
-            assert_eq!(wait.as_millis(), u128::from(GIVING_WAY / part), "after {before} minutes");
+            assert_eq!(wait.as_millis(), u128::from(THROTTLE_FACTOR / part), "after {before} minutes");
         }
         assert!(one.give_way(taken, minutes(6000)).await.is_zero());
         *urgent_until.lock() = Instant::now() + Duration::from_millis(500);

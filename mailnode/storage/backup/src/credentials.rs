@@ -97,7 +97,8 @@ impl fmt::Debug for TemporaryCredentials {
     }
 }
 
-/// Sets exactly one complete source of credentials. Without any, `object_store` would ask the instance metadata service.
+/// Sets exactly one complete source of credentials. Without any, `object_store` would ask the instance metadata
+/// service.
 pub(crate) fn configure(
     builder: AmazonS3Builder,
     s3: &S3,

@@ -1,4 +1,4 @@
-//! Long objects into a directory, a piece at a time: mail on the same disk waits for one piece and not for all that is to be written.
+//! Writes large objects to a directory in pieces, so that mail on the same disk waits for one piece at most.
 
 use std::{
     fs::{self, File},
@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use crate::background::blocking;
 
-/// Bytes that are on the disk before the next are written: a sync of the journal waits behind so much at most.
+/// Bytes written between two syncs. A journal sync waits behind at most this much data.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
-/// A file that has its name once all of it is on the disk; dropped before, it is not there.
+/// A temporary file that is renamed once it is complete and synced. Dropping it earlier deletes it.
 struct Staged {
     file: File,
     path: PathBuf,
@@ -22,7 +22,7 @@ struct Staged {
 }
 
 impl Staged {
-    /// Beside `target`, under a name that the object store takes for no object: it ends in `#` and a number.
+    /// Creates the file next to `target`. Its name ends in `#` and a number, which the object store does not list.
     fn create(target: &Path) -> io::Result<Self> {
         if let Some(parent) = target.parent() {
             fs::create_dir_all(parent)?;
@@ -53,13 +53,13 @@ impl Staged {
 impl Drop for Staged {
     fn drop(&mut self) {
         if !self.named {
-            // What stays is no object, and takes room only.
+            // A leftover file is not an object, and only wastes space.
             let _ = fs::remove_file(&self.path);
         }
     }
 }
 
-/// Writes an object; one of the same name is replaced. `pass` is waited for before each piece, with its length.
+/// Writes or replaces an object. `pass` is awaited before each piece, with its length.
 pub(crate) async fn write<F: Future<Output = ()>>(
     target: PathBuf,
     bytes: &Bytes,
@@ -86,7 +86,7 @@ mod tests {
         let bytes = Bytes::from((0..PIECE_BYTES * 2 + 7).map(|n| n as u8).collect::<Vec<_>>());
         write(target.clone(), &bytes, |_| async {}).await.unwrap();
         assert_eq!(fs::read(&target).unwrap(), bytes);
-        // Broken off before the second piece: the old one stays, and nothing else.
+        // A write that is cancelled before its second piece leaves the old object and nothing else.
         let other = Bytes::from(vec![7; bytes.len()]);
         let passed = std::sync::atomic::AtomicUsize::new(0);
         let begun = write(target.clone(), &other, |_| async {

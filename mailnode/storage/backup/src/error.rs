@@ -1,4 +1,4 @@
-//! What can go wrong with a repository, told so that whoever reads it knows what to do.
+//! Repository errors. Each message tells the user what to do.
 
 use quorumail_store::{StoreError, Timestamp};
 
@@ -7,67 +7,67 @@ use crate::{BackupId, format::instant, repository::HEAD};
 /// Starts the `reason` of an [`RepositoryError::AccessDenied`] that concerns only a deletion.
 const NOT_DELETED: &str = "did not delete";
 
-/// Why something with a repository failed.
+/// Why a repository operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RepositoryError {
     /// The configuration cannot be used.
     #[error("{0}")]
     BadConfiguration(String),
-    /// There is none at this place.
+    /// There is no repository at this location.
     #[error(
         "there is no backup repository at {location}; check the bucket and prefix, or create the first backup"
     )]
     NoRepository {
-        /// Where it was looked for.
+        /// The repository's location.
         location: String,
     },
-    /// The bucket is not there, or is another one's.
+    /// The bucket does not exist, or belongs to another account.
     #[error("the bucket of {location} does not exist; create it, or correct its name, endpoint and region")]
     WrongBucket {
-        /// Where.
+        /// The repository's location.
         location: String,
     },
     /// The credentials are not accepted, or a deletion is not permitted.
     #[error("{location} {}", denial(.reason))]
     AccessDenied {
-        /// Where.
+        /// The repository's location.
         location: String,
-        /// What it answered.
+        /// The store's response.
         reason: String,
     },
-    /// Nothing more fits.
+    /// The store is out of space.
     #[error(
         "{location} is out of space ({reason}); add capacity or, if it still accepts small objects, delete backups \
          and keep fewer"
     )]
     Full {
-        /// Where.
+        /// The repository's location.
         location: String,
-        /// What it answered.
+        /// The store's response.
         reason: String,
     },
-    /// The bucket lies elsewhere.
+    /// The bucket is in another region.
     #[error(
         "the bucket of {location} is not in region {region}; set its region{}",
         .right.as_ref().map(|right| format!(", {right}")).unwrap_or_default()
     )]
     WrongRegion {
-        /// Where.
+        /// The repository's location.
         location: String,
-        /// The region that was asked for.
+        /// The configured region.
         region: String,
-        /// The one that the store names.
+        /// The bucket's region, if the store names it.
         right: Option<String>,
     },
-    /// No connection, or no answer in time; TLS as well.
+    /// The connection or the TLS handshake failed, or the request timed out.
     #[error(
         "{location} cannot be reached ({reason}); check the endpoint, network and certificate (a private CA must be \
          configured)"
     )]
     Unreachable {
-        /// Where.
+        /// The repository's location.
         location: String,
-        /// What was seen.
+        /// The underlying error.
         reason: String,
     },
     /// The key opens no slot of the repository.
@@ -76,27 +76,27 @@ pub enum RepositoryError {
          one of these keys, or use another prefix for a new repository"
     )]
     WrongKey {
-        /// Where.
+        /// The repository's location.
         location: String,
         /// The ids of the keys that open it.
         known: String,
     },
-    /// A later version wrote it.
+    /// A later version wrote the object.
     #[error(
         "{object} has format {found}, and this version reads formats up to {known}; use the version that wrote it"
     )]
     NewerFormat {
-        /// Which object.
+        /// The object's name.
         object: String,
-        /// What it says.
+        /// The object's format.
         found: u32,
-        /// What this version knows.
+        /// The highest format that this version reads.
         known: u32,
     },
-    /// An object is not what was written.
+    /// An object is corrupt.
     #[error("{object} is damaged: {what}; {}", repair(.object))]
     Damaged {
-        /// Which object.
+        /// The object's name.
         object: String,
         /// What is wrong with it.
         what: String,
@@ -104,13 +104,13 @@ pub enum RepositoryError {
     /// An object that others refer to is gone.
     #[error("{object} is missing from the repository; run a verification to see what is affected")]
     Missing {
-        /// Which object.
+        /// The object's name.
         object: String,
     },
     /// There is no such backup.
     #[error("there is no backup {0}; list the backups to see which exist")]
     NoBackup(BackupId),
-    /// A continuous archive leads on from what is to be removed.
+    /// A continuous archive depends on the backups to be deleted.
     #[error(
         "a continuous archive depends on the backups to be deleted: some points in time from {} to {} would no \
          longer be restorable",
@@ -118,41 +118,41 @@ pub enum RepositoryError {
         instant(*.to)
     )]
     NeededByArchive {
-        /// The first instant of a stretch of time of which any can be restored now.
+        /// The start of a restore window that would shrink.
         from: Timestamp,
-        /// The last one.
+        /// The end of that window.
         to: Timestamp,
     },
-    /// Somebody else holds the repository.
+    /// Another process holds a conflicting lease.
     #[error(
         "the repository is in use by {holder}; try again when it has finished, or after {seconds} s without a lock renewal"
     )]
     Busy {
-        /// Who, as told by themselves.
+        /// The holder, as named in its lock.
         holder: String,
-        /// Seconds until it is taken to be dead.
+        /// Seconds until its lease expires, unless it is renewed.
         seconds: u64,
     },
-    /// The lease ran out before the work was done, so others may have removed what it relied upon.
+    /// The lease expired before the work was done, so a prune may have deleted data that the work relied on.
     #[error("the lease on the repository was lost before the backup completed; run another backup")]
     LeaseLost,
-    /// The time given for the whole was used up.
+    /// The operation exceeded its deadline.
     #[error("not finished within the deadline of {seconds} s; raise the deadline or the rate limit")]
     DeadlineExceeded {
         /// The deadline.
         seconds: u64,
     },
-    /// Whoever asked for it gave up.
+    /// The caller cancelled the operation.
     #[error("cancelled")]
     Cancelled,
-    /// The object store failed in another way, also when tried again.
+    /// The object store failed in another way, despite retries.
     #[error("{action} {object} failed: {reason}")]
     StorageFailed {
         /// What was attempted.
         action: &'static str,
-        /// On which object.
+        /// The object's name.
         object: String,
-        /// What was answered.
+        /// The store's response.
         reason: String,
     },
     /// A later version made the backup, and this one would lose a part of it.
@@ -176,11 +176,11 @@ pub enum RepositoryError {
         }
     )]
     OutsideWindow {
-        /// Which instant.
+        /// The requested instant.
         asked: Timestamp,
-        /// What can be restored: first and last instant of each.
+        /// The first and last instant of each restore window.
         windows: Vec<(Timestamp, Timestamp)>,
-        /// The newest backup from before it.
+        /// The newest backup before the requested instant.
         backup: Option<BackupId>,
     },
 }

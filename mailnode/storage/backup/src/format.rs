@@ -1,5 +1,5 @@
-//! Names and records of the format: what `docs/reference/backup-format.md` describes. Every record is read with bounds:
-//! whatever the bytes are, reading them answers a value or an error.
+//! Object names and records, as `docs/reference/backup-format.md` describes them. Decoding is bounded: any input yields
+//! a value or an error.
 
 use std::{fmt, str::FromStr};
 
@@ -13,7 +13,7 @@ use crate::RepositoryError;
 pub const FORMAT: u8 = 1;
 /// The format of the objects that older versions do not know, such as pins and fences.
 pub(crate) const BASE_FORMAT: u8 = 2;
-/// [`STATE_FORMAT`] of the records in backups of format 1, 2 and so on. What stands here is never changed.
+/// [`STATE_FORMAT`] of the records in backups of format 1, 2 and so on. Existing entries must never change.
 const STATE_FORMATS: [u32; FORMAT as usize] = [5];
 const _: () = assert!(
     STATE_FORMATS[FORMAT as usize - 1] == STATE_FORMAT,
@@ -21,7 +21,7 @@ const _: () = assert!(
      backups of the older formats read, and keep a sample of the new one (docs/reference/formats.md)"
 );
 
-/// Keyed BLAKE3 of plain bytes.
+/// Keyed BLAKE3 of plaintext.
 pub(crate) type Hash = [u8; 32];
 
 /// Names a pack: 128 random bits.
@@ -33,7 +33,7 @@ impl PackId {
         Self(rand::random())
     }
 
-    /// The pack of an object's name.
+    /// Parses an object name.
     pub(crate) fn from_object(name: &str) -> Option<Self> {
         let (folder, hex) = name.strip_prefix("packs/")?.split_once('/')?;
         let id = u128::from_str_radix(hex, 16).ok()?;
@@ -60,21 +60,21 @@ impl fmt::Debug for PackId {
     }
 }
 
-/// Where a blob lies, and what it is.
+/// A blob's location and hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BlobRef {
-    /// Keyed BLAKE3 of the plain bytes.
+    /// Keyed BLAKE3 of the plaintext.
     pub hash: [u8; 32],
     /// The pack that holds it.
     pub pack: PackId,
-    /// Where in the pack it starts, in bytes.
+    /// Its offset in the pack, in bytes.
     pub offset: u32,
-    /// How long it is there, sealed, in bytes.
+    /// Its encrypted length, in bytes.
     pub len: u32,
 }
 
 impl BlobRef {
-    /// Where its copy lies, if it has one: those of earlier versions have none.
+    /// The location of its redundant copy, if it has one. Earlier versions wrote none.
     pub(crate) fn copy(self) -> Self {
         Self { offset: self.offset.saturating_add(self.len), ..self }
     }
@@ -85,14 +85,14 @@ impl BlobRef {
 #[serde(try_from = "String", into = "String")]
 pub struct BackupId(String);
 
-/// Of the 24 bits behind the time in a name; the others are milliseconds.
+/// Random bits among the 24 that follow the time in a name. The others are milliseconds.
 const RANDOM_BITS: u32 = 14;
 
 impl BackupId {
-    /// A fresh one for a backup that started at an instant.
+    /// A new id for a backup that started at this instant.
     pub fn new(started: Timestamp) -> Self {
         let time = zoned(started).strftime("%Y%m%dT%H%M%SZ").to_string();
-        // Two of one second sort as they were begun: the newest is the parent of the next.
+        // Backups within one second must sort by their start, because the newest is the parent of the next.
         let millis = u32::try_from(started.0.rem_euclid(1000)).expect("it is less than 1000");
         Self(format!("{time}-{:06x}", millis << RANDOM_BITS | rand::random::<u32>() >> (32 - RANDOM_BITS)))
     }
@@ -148,7 +148,7 @@ impl fmt::Display for BackupId {
     }
 }
 
-/// A pack of a group's root, by its place in the root's table.
+/// An entry in the pack table of a group's root.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PackBytes {
     pub(crate) id: PackId,
@@ -156,7 +156,7 @@ pub(crate) struct PackBytes {
     pub(crate) bytes: u64,
 }
 
-/// Where a blob lies, by the number of its pack in a table.
+/// A blob's location, with the pack given as an index into a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Place {
     pub(crate) pack: u32,
@@ -164,7 +164,7 @@ pub(crate) struct Place {
     pub(crate) len: u32,
 }
 
-/// All that a group's backup consists of.
+/// The root of a group's backup, which refers to all of its data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GroupRoot {
     /// Packs that this root and its runs refer to, in order of first use.
@@ -179,7 +179,7 @@ pub(crate) struct ChunkEntry {
     pub(crate) first_key: Vec<u8>,
     pub(crate) hash: Hash,
     pub(crate) at: Place,
-    /// Messages in it, for the account of what its loss means.
+    /// The number of messages in it, for reporting the impact of its loss.
     pub(crate) messages: u32,
 }
 
@@ -190,12 +190,12 @@ pub(crate) struct RunEntry {
     pub(crate) range: u64,
     pub(crate) hash: Hash,
     pub(crate) at: Place,
-    /// BLAKE3 of the ids, lengths and checked hashes in it: the same as in the parent, and it need not be read.
+    /// BLAKE3 of the ids, lengths and checked hashes in it. If it equals the parent's, the run need not be read.
     pub(crate) ids: Hash,
     pub(crate) bodies: u32,
     /// Sum of the bodies' lengths.
     pub(crate) bytes: u64,
-    /// Pack in the root's table, and sealed bytes in it that this run refers to.
+    /// For each pack that this run refers to: its index in the root's table, and the encrypted bytes in use.
     pub(crate) uses: Vec<(u32, u64)>,
 }
 
@@ -211,7 +211,7 @@ impl RunEntry {
 /// Body ids in the range of a run.
 pub(crate) const RUN_BODIES: u64 = 8192;
 
-/// Where the bodies of one range lie, ascending by id.
+/// The locations of the bodies of one range, ascending by id.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BodyRun {
     /// In order of first use.
@@ -224,9 +224,9 @@ pub(crate) struct BodyRun {
 pub(crate) struct RunBody {
     pub(crate) id: u64,
     pub(crate) hash: Hash,
-    /// The pack's number is of the run's own table.
+    /// The pack number indexes the run's own table.
     pub(crate) at: Place,
-    /// Length in bytes, plain.
+    /// Plaintext length in bytes.
     pub(crate) len: u32,
     /// The store's hash of the body, if its bytes were checked against one. A list of these follows the run's record.
     #[serde(skip)]
@@ -257,7 +257,7 @@ impl BodyRun {
         self.bodies.get(self.bodies.binary_search_by_key(&id, |body| body.id).ok()?)
     }
 
-    /// Where a body of it lies.
+    /// The location of one of its bodies.
     pub(crate) fn blob(&self, body: &RunBody) -> Option<BlobRef> {
         let pack = *self.packs.get(body.at.pack as usize)?;
         Some(BlobRef { hash: body.hash, pack, offset: body.at.offset, len: body.at.len })
@@ -270,7 +270,7 @@ impl GroupRoot {
         &self.chunks[..self.chunks.partition_point(|chunk| chunk.first_key.first() != Some(&u8::MAX))]
     }
 
-    /// Where a blob of its own lies.
+    /// Resolves a location against the root's pack table.
     pub(crate) fn blob(&self, hash: Hash, at: Place) -> Option<BlobRef> {
         let pack = self.packs.get(at.pack as usize)?.id;
         Some(BlobRef { hash, pack, offset: at.offset, len: at.len })
@@ -289,7 +289,8 @@ pub(crate) fn decode<T: DeserializeOwned>(object: &str, bytes: &[u8]) -> Result<
     }
 }
 
-/// Encodes text as part of an object name: each byte other than a letter, a digit or `-` becomes `_` and two hex digits.
+/// Encodes text as part of an object name: each byte other than a letter, a digit or `-` becomes `_` and two hex
+/// digits.
 pub(crate) fn escape(text: &str) -> String {
     let mut name = String::new();
     for byte in text.bytes() {
@@ -318,7 +319,7 @@ fn zoned(at: Timestamp) -> jiff::Zoned {
     jiff::Timestamp::from_millisecond(at.0).unwrap_or(jiff::Timestamp::UNIX_EPOCH).to_zoned(TimeZone::UTC)
 }
 
-/// For people: `2026-11-25T17:48:00Z`.
+/// Formats an instant for messages: `2026-11-25T17:48:00Z`.
 pub(crate) fn instant(at: Timestamp) -> String {
     zoned(at).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }

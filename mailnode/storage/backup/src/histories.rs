@@ -41,9 +41,9 @@ pub struct Lineage {
     pub predecessor: String,
     /// Its own UID.
     pub successor: String,
-    /// How it began.
+    /// The event that began it.
     pub origin: Origin,
-    /// When.
+    /// When it began.
     pub at: Timestamp,
     /// Unique in the repository, and higher than that of every earlier history.
     pub generation: u32,

@@ -1,6 +1,6 @@
-//! What can be restored of a cluster: its backups, and how far its archive leads on from each.
+//! Lists a cluster's backups, and how far its archive continues each of them.
 //!
-//! A month of an archive has a million runs. Who looks again and again keeps an [`Inventory`], and only what came since is listed.
+//! A month of archive has a million runs. Callers that poll keep an [`Inventory`], so that only new runs are listed.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -21,43 +21,44 @@ use crate::{
     repository::READS_AT_ONCE,
 };
 
-/// The newest runs of a group, which are listed again each time: another node may have shipped one that comes before them.
-const AGAIN: usize = if cfg!(test) { 2 } else { 100 };
-/// After so long everything is listed anew: a run may have been lost from the middle.
-const ANEW: Duration = Duration::from_secs(24 * 3600);
+/// This many of a group's newest runs are listed again each time, because another node may have shipped one that sorts
+/// before them.
+const RELISTED_RUNS: usize = if cfg!(test) { 2 } else { 100 };
+/// How often everything is listed again, because a run may have been lost from the middle.
+const FULL_LISTING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs by group.
 pub(crate) type Runs = BTreeMap<u32, Vec<RunInfo>>;
 
-/// What there is of a cluster, as it was found last.
+/// A cluster's backups and archive, as last listed.
 #[derive(Debug)]
 pub struct Inventory {
     cluster_uid: String,
     begun: Instant,
-    /// By the name of the object; none for a backup of another cluster.
+    /// By object name; `None` for a backup of another cluster.
     backups: BTreeMap<String, Option<Manifest>>,
-    /// Their objects.
+    /// The listed manifest objects.
     listed: Vec<Listed>,
     groups: BTreeMap<u32, Archived>,
-    /// What nodes told, as runs without commands.
-    told: Vec<RunInfo>,
+    /// The progress reports, as runs without commands.
+    reports: Vec<RunInfo>,
 }
 
 /// The runs of a group.
 #[derive(Debug, Default)]
 struct Archived {
-    /// Name of the first. A prune removes the oldest: once this one is gone, so are others.
+    /// The name of the first run. A prune deletes the oldest runs, so if this one is gone, others may be too.
     first: Option<String>,
-    /// Name of the last of those that are joined.
+    /// The name of the last run in `joined`.
     last: Option<String>,
-    /// Those that lead on from each other are one.
+    /// The older runs, with contiguous ones merged.
     joined: Vec<RunInfo>,
-    /// The newest ones, each by itself.
+    /// The newest runs, unmerged.
     newest: VecDeque<RunInfo>,
 }
 
 impl Archived {
-    /// Finds out what came and went.
+    /// Lists the new runs, or all of them after a prune.
     async fn look(&mut self, objects: &Objects, below: &str) -> Result<(), RepositoryError> {
         let is_there = match &self.first {
             Some(first) => objects.has(first).await?,
@@ -75,7 +76,7 @@ impl Archived {
         let Some(run) = RunInfo::from_object(&name, bytes) else { return };
         self.first.get_or_insert(name);
         self.newest.push_back(run);
-        if self.newest.len() > AGAIN
+        if self.newest.len() > RELISTED_RUNS
             && let Some(run) = self.newest.pop_front()
         {
             self.last = Some(run.object());
@@ -89,7 +90,7 @@ impl Archived {
 }
 
 impl Inventory {
-    /// Knows nothing before [`Repository::look`].
+    /// An empty inventory, which [`Repository::look`] fills.
     pub fn new(cluster_uid: &str) -> Self {
         Self {
             cluster_uid: cluster_uid.to_owned(),
@@ -97,16 +98,16 @@ impl Inventory {
             backups: BTreeMap::new(),
             listed: Vec::new(),
             groups: BTreeMap::new(),
-            told: Vec::new(),
+            reports: Vec::new(),
         }
     }
 
-    /// Of which cluster.
+    /// The cluster that it describes.
     pub fn cluster_uid(&self) -> &str {
         &self.cluster_uid
     }
 
-    /// What can be restored: instants that all groups of a backup reach. Ascending.
+    /// The restore windows, ascending: the instants that all groups of a backup reach.
     pub fn windows(&self) -> Vec<Window> {
         windows_from(self.manifests(), &self.runs())
     }
@@ -137,7 +138,7 @@ impl Inventory {
             Some(&manifest.id) == last || latest_of(manifest, runs) > Some(manifest.taken_at())
         };
         self.manifests().filter(may_lead).max_by_key(|manifest| {
-            // What came while it was made may be in one group of it and not in another.
+            // Changes made during the backup may be in one of its groups and not in another.
             latest_of(manifest, runs).or_else(|| manifest.groups.iter().map(|group| group.applied_at).min())
         })
     }
@@ -147,7 +148,7 @@ impl Inventory {
         self.groups.values().flat_map(Archived::runs).map(|run| run.bytes).sum()
     }
 
-    /// Backups, oldest first, without what they say of packs.
+    /// The backups, oldest first, without their pack lists.
     fn manifests(&self) -> impl DoubleEndedIterator<Item = &Manifest> {
         let known = self.listed.iter().filter_map(|listed| {
             let manifest = self.backups.get(&listed.name)?.as_ref()?;
@@ -156,32 +157,32 @@ impl Inventory {
         oldest_first(known).into_iter()
     }
 
-    /// Those that lead on from each other are one.
+    /// The runs and progress reports, with contiguous older runs merged.
     pub(crate) fn runs(&self) -> Runs {
         let mut runs: Runs = self
             .groups
             .iter()
             .map(|(group, archived)| (*group, archived.runs().cloned().collect()))
             .collect();
-        for told in &self.told {
-            runs.entry(told.group).or_default().push(told.clone());
+        for report in &self.reports {
+            runs.entry(report.group).or_default().push(report.clone());
         }
         runs
     }
 }
 
 impl Repository {
-    /// Finds out what came and went since the last time. After an error the next call goes on where this one ended.
+    /// Updates an inventory incrementally. After an error, the next call continues where this one stopped.
     ///
-    /// Boxed: the compiler cannot see otherwise that it can be sent.
+    /// Boxed, because the compiler cannot otherwise prove that the future is `Send`.
     pub fn look<'a>(&'a self, inventory: &'a mut Inventory) -> BoxFuture<'a, Result<(), RepositoryError>> {
         Box::pin(async move {
-            if inventory.begun.elapsed() >= ANEW {
+            if inventory.begun.elapsed() >= FULL_LISTING_INTERVAL {
                 *inventory = Inventory::new(&inventory.cluster_uid);
             }
-            self.look_at_backups(inventory).await?;
-            // First what was told, so that the runs it tells of are in the lists.
-            let told = self.shipped_runs(&inventory.cluster_uid).await?;
+            self.refresh_backups(inventory).await?;
+            // Read the reports first, so that the listings include the runs that they cover.
+            let reports = self.shipped_runs(&inventory.cluster_uid).await?;
             let held: Vec<u32> = inventory
                 .manifests()
                 .flat_map(|manifest| &manifest.groups)
@@ -200,7 +201,7 @@ impl Repository {
             }
             let looks: Vec<_> = mem::take(&mut inventory.groups)
                 .into_iter()
-                .map(|(group, archived)| self.look_at_runs(runs_below(&cluster_uid, group), group, archived))
+                .map(|(group, archived)| self.refresh_runs(runs_below(&cluster_uid, group), group, archived))
                 .collect();
             let mut looks = stream::iter(looks).buffer_unordered(READS_AT_ONCE);
             let mut failed = None;
@@ -208,12 +209,12 @@ impl Repository {
                 inventory.groups.insert(group, archived);
                 failed = failed.or(looked.err());
             }
-            inventory.told = told;
+            inventory.reports = reports;
             failed.map_or(Ok(()), Err)
         })
     }
 
-    async fn look_at_backups(&self, inventory: &mut Inventory) -> Result<(), RepositoryError> {
+    async fn refresh_backups(&self, inventory: &mut Inventory) -> Result<(), RepositoryError> {
         let found = self.manifest_objects().await?;
         inventory.backups.retain(|name, _| found.binary_search_by(|listed| listed.name.cmp(name)).is_ok());
         inventory.listed.clone_from(&found);
@@ -223,14 +224,14 @@ impl Repository {
             let is_ours = manifest.cluster.uid == cluster_uid;
             (manifest.id.object(), is_ours.then(|| manifest.without_packs()))
         };
-        // One that cannot be read is tried again the next time.
+        // An unreadable manifest is retried by the next call.
         let (read, _) = self.read_manifests(new, read).await?;
         inventory.backups.extend(read);
         Ok(())
     }
 
-    /// Gives back what it was given, whatever came of it.
-    async fn look_at_runs(
+    /// Returns `archived` even after an error.
+    async fn refresh_runs(
         &self,
         below: String,
         group: u32,
@@ -247,7 +248,7 @@ impl Repository {
         Ok(inventory)
     }
 
-    /// What can be restored of a cluster, see [`Inventory::windows`].
+    /// A cluster's restore windows, see [`Inventory::windows`].
     pub async fn window(&self, cluster_uid: &str) -> Result<Vec<Window>, RepositoryError> {
         Ok(self.inventory(cluster_uid).await?.windows())
     }
@@ -255,7 +256,7 @@ impl Repository {
     /// The newest backup of a cluster from which an instant can be restored, with [`Repository::load`] and `until`.
     ///
     /// # Errors
-    /// [`RepositoryError::OutsideWindow`], which names what can be restored.
+    /// [`RepositoryError::OutsideWindow`], which lists the restore windows.
     pub async fn for_instant(&self, cluster_uid: &str, at: Timestamp) -> Result<Manifest, RepositoryError> {
         let inventory = self.inventory(cluster_uid).await?;
         let runs = inventory.runs();
@@ -272,15 +273,15 @@ impl Repository {
         Err(RepositoryError::OutsideWindow { asked: at, windows, backup })
     }
 
-    /// The last instant to which the archive leads on from a backup, in all of its groups; none where it does not.
+    /// The last instant to which the archive continues all groups of a backup; `None` if it does not.
     pub async fn archived_until(&self, manifest: &Manifest) -> Result<Option<Timestamp>, RepositoryError> {
         let inventory = self.inventory(&manifest.cluster.uid).await?;
         Ok(latest_of(manifest, &inventory.runs()))
     }
 
-    /// From which backup the newest state of a cluster can be restored, and the instant to which the archive leads on from it:
-    /// none where the newest state is the backup itself. Nothing when there is no backup. [`Inventory::latest`] also
-    /// reports whether a gap hides later changes.
+    /// The backup from which a cluster's newest state can be restored, and the instant to which the archive continues
+    /// it, unless the backup itself is the newest state. `None` without a backup. [`Inventory::latest`] also reports
+    /// whether a gap hides later changes.
     pub async fn newest_state(
         &self,
         cluster_uid: &str,
@@ -292,8 +293,8 @@ impl Repository {
     }
 }
 
-/// Adds a run, joined with the one before where it leads on from that and no clock went back: a month has a million,
-/// and mostly all that is to be known of them is how far they lead. That is the same from every point.
+/// Appends a run, and merges it with the previous one if they are contiguous and no clock went back. A month has a
+/// million runs, and usually only their reach matters, which merging preserves from every starting point.
 fn join_run(runs: &mut Vec<RunInfo>, run: RunInfo) {
     if let Some(last) = runs.last_mut()
         && (last.first..=last.last.saturating_add(1)).contains(&run.first)
@@ -306,12 +307,12 @@ fn join_run(runs: &mut Vec<RunInfo>, run: RunInfo) {
     }
 }
 
-/// What can be restored from some backups of a cluster. Ascending.
+/// The restore windows of some backups of a cluster, ascending.
 pub(crate) fn windows_from<'m>(manifests: impl Iterator<Item = &'m Manifest>, runs: &Runs) -> Vec<Window> {
     join(manifests.flat_map(|manifest| windows_of(manifest, runs)).collect())
 }
 
-/// What can be restored from one backup.
+/// The restore windows of one backup.
 fn windows_of(manifest: &Manifest, runs: &Runs) -> Vec<Window> {
     let groups = manifest.groups.iter().map(|group| {
         let point = Point { log_index: group.log_index, at: group.applied_at };
@@ -348,7 +349,7 @@ mod tests {
 
     const UID: &str = "mail/main_000000000000000a";
 
-    /// Of groups that hold what comes before log indexes.
+    /// Writes a backup whose groups end just before the log indexes in `next`.
     async fn back_up(repository: &Repository, next: [u64; 2]) -> BackupId {
         let lease = repository.lease("a test").await.unwrap();
         let group = |group: u32| GroupManifest {
@@ -376,7 +377,7 @@ mod tests {
         id
     }
 
-    /// Of the command with a log index.
+    /// The time of the command with this log index.
     fn time(index: u64) -> Timestamp {
         Timestamp(index as i64 * 10)
     }
@@ -418,7 +419,7 @@ mod tests {
         let repository = Repository::create_or_open(config).await.unwrap();
         let objects = &repository.0.objects;
         let mut kept = Inventory::new(UID);
-        // Of each group, where the last run began and where the next one does.
+        // For each group, the first index of its last run and of its next one.
         let (mut last, mut next) = ([1, 1], [1, 1]);
         let mut backups = vec![back_up(&repository, next).await];
         for _ in 0..80 {
@@ -434,9 +435,9 @@ mod tests {
                         objects.delete(&oldest.name).await.unwrap();
                     }
                 }
-                // Log that was lost.
+                // Log entries are lost.
                 3 => next[at] += 2,
-                // Another node ships what was shipped a moment ago, and more.
+                // Another node ships the last run's entries again, and more.
                 4 => {
                     next[at] += 1;
                     ship(&repository, group, last[at], next[at]).await;

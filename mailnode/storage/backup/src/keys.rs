@@ -11,11 +11,11 @@ use crate::{
     twice::Twice,
 };
 
-/// What argon2id takes for a new slot: 64 MiB and three passes (RFC 9106 4, second recommendation).
+/// The argon2id parameters of a new slot: 64 MiB and three passes (RFC 9106 4, second recommendation).
 const MEMORY_KIB: u32 = 64 * 1024;
 const PASSES: u32 = 3;
 const LANES: u32 = 4;
-/// A slot that asks for more than this is not tried: whoever can write to the bucket could stop us with it.
+/// A slot with higher parameters is not tried: anyone who can write to the bucket could use it for a denial of service.
 const MAX_MEMORY_KIB: u32 = 256 * 1024;
 const MAX_PASSES: u32 = 16;
 const MAX_LANES: u32 = 16;
@@ -25,7 +25,7 @@ const MAX_LANES: u32 = 16;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Slot {
     format: u8,
-    /// None: the key is random and is only hashed.
+    /// `None` for a random key, which is only hashed.
     #[serde(skip_serializing_if = "Option::is_none")]
     argon2id: Option<Stretch>,
     nonce: String,
@@ -52,7 +52,7 @@ struct Stretch {
 }
 
 impl Slot {
-    /// Seals the master key under a user's key; answers the id as well.
+    /// Seals the master key under a user's key. Returns the key's id and the slot.
     pub(crate) fn new(key: &BackupKey, master: &[u8; 32]) -> (String, Self) {
         let argon2id = match key.kind() {
             Kind::Random(_) => None,
@@ -78,10 +78,10 @@ impl Slot {
         (id, slot)
     }
 
-    /// The master key, when this is the key's slot.
+    /// Returns the master key, or `None` if the slot belongs to another key.
     ///
     /// # Errors
-    /// When it is, and does not open: then not the key is wrong.
+    /// When the slot belongs to this key but fails decryption, which means that it is damaged.
     pub(crate) fn open(&self, name: &str, key: &BackupKey) -> Result<Option<[u8; 32]>, RepositoryError> {
         let mut candidates = key.kinds().filter_map(|kind| derive(kind, self.argon2id.as_ref()));
         let Some(derived) = candidates.find(|derived| id(derived) == name) else { return Ok(None) };
@@ -97,7 +97,7 @@ impl Slot {
     }
 }
 
-/// None when the slot is for a key of another kind, or makes no sense.
+/// `None` if the slot is for another kind of key, or has invalid parameters.
 fn derive(key: &Kind, stretch: Option<&Stretch>) -> Option<[u8; 32]> {
     match (key, stretch) {
         (Kind::Random(bytes), None) => {
@@ -117,7 +117,7 @@ fn derive(key: &Kind, stretch: Option<&Stretch>) -> Option<[u8; 32]> {
     }
 }
 
-/// Tells keys apart without telling anything of them.
+/// Identifies a key without revealing anything about it.
 fn id(derived: &[u8; 32]) -> String {
     let hash = blake3::derive_key("quorumail backup 1: id of a key", derived);
     hash[..8].iter().map(|byte| format!("{byte:02x}")).collect()

@@ -1,4 +1,4 @@
-//! Bodies by content that are in the repository and need not be stored again: those that were met last.
+//! A deduplication cache: the most recently seen bodies that are in the repository, by content hash.
 
 use std::{collections::HashMap, mem};
 
@@ -7,12 +7,12 @@ use crate::{
     pack_table::PackNumbers,
 };
 
-/// Bodies that are remembered. Each takes 52 bytes at least and 103 at most, all of them 24 MB.
+/// The cache's capacity. An entry takes 52 to 103 bytes, and a full cache 24 MB.
 pub(crate) const KNOWN_BODIES: usize = 2 * HALF;
-/// What a map of 2^18 buckets holds: with one more it would take twice as much.
+/// The capacity of a map of 2^18 buckets. One more entry would double its memory.
 const HALF: usize = (1 << 18) / 8 * 7;
 
-/// Bodies by content. Once there are too many, the older half is forgotten.
+/// Bodies by content hash. When the cache is full, the older half is evicted.
 #[derive(Debug, Default)]
 pub(crate) struct KnownBodies {
     young: HashMap<Hash, Spot>,
@@ -20,7 +20,7 @@ pub(crate) struct KnownBodies {
     packs: PackNumbers,
 }
 
-/// Where a body lies.
+/// A body's location.
 #[derive(Debug, Clone, Copy)]
 struct Spot {
     /// Number of its pack.
@@ -38,7 +38,7 @@ impl KnownBodies {
     pub(crate) fn remember(&mut self, blob: BlobRef) {
         if self.young.len() == HALF {
             mem::swap(&mut self.young, &mut self.old);
-            // It keeps its memory, which is filled again.
+            // Keeps the allocation for reuse.
             self.young.clear();
         }
         let spot = Spot { pack: self.packs.number(blob.pack), offset: blob.offset, len: blob.len };

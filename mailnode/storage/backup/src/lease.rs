@@ -1,9 +1,9 @@
-//! Leases: who may write to the repository, and who may remove from it.
+//! Leases, which make writing to the repository and deleting from it mutually exclusive.
 //!
-//! A holder writes an object under `locks/`, then looks which others are there; of two that exclude each other at least
-//! one sees the other. Only the clock of the object store counts: a lock is dead when it is older than one written just
-//! now by more than [`LEASE`]. A holder writes its lock anew long before. One that was too late has lost it for good, for
-//! others may have begun since; a machine that slept has been late as well.
+//! A holder writes an object under `locks/` and then lists the others, so at least one of two conflicting holders sees
+//! the other. Only the object store's clock counts: a lock has expired if it is more than [`LEASE`] older than one
+//! written just now. A holder renews its lock long before that. A late renewal loses the lease permanently, because
+//! others may have started since. The time that a machine was suspended counts too.
 //!
 //! A lock that cannot be deleted is released with a tombstone. Its process reuses the name for the next lease, and a
 //! prune deletes it.
@@ -23,18 +23,17 @@ use tokio_util::task::TaskTracker;
 
 use crate::{Repository, RepositoryError};
 
-/// A holder that gave no sign for so long is taken to be dead.
+/// A lease expires after this long without a renewal.
 pub const LEASE: Duration = Duration::from_secs(15 * 60);
-/// How often a holder gives a sign.
-const RENEWAL: Duration = Duration::from_secs(2 * 60);
-/// A holder that could not give a sign stops so long before others take it to be dead.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2 * 60);
+/// A holder that fails to renew stops this long before others consider its lease expired.
 const MARGIN: Duration = Duration::from_secs(2 * 60);
-/// Whoever makes a backup waits at most so long for somebody who removes something: one that was killed is dead by then.
-const PATIENCE: Duration = Duration::from_secs(LEASE.as_secs() + 60);
-/// How often it is looked whether that one is done.
-const LOOK: Duration = Duration::from_secs(10);
-/// For a reader to put up its lock.
-const KEEP_WITHIN: Duration = Duration::from_secs(10);
+/// How long a backup waits for an exclusive lease to end. The lease of a killed process has expired by then.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(LEASE.as_secs() + 60);
+/// How often a waiting backup tries to take its lease.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a reader may take to write its lock.
+const READ_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest name of a holder that is shown.
 const MAX_HOLDER: usize = 200;
 /// Expired locks that one new lease cleans up.
@@ -46,12 +45,11 @@ const MAX_REUSABLE: usize = 256;
 /// reuse them safely: two processes might choose the same one, and then release each other's lease.
 static REUSABLE: Mutex<Vec<(String, String)>> = Mutex::new(Vec::new());
 
-/// Who excludes whom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaseKind {
-    /// Makes a backup; many at once.
+    /// For backups, which may run concurrently.
     Shared,
-    /// Removes things; alone.
+    /// For deletions; conflicts with every other lease.
     Exclusive,
 }
 
@@ -60,7 +58,7 @@ struct Lock {
     holder: String,
 }
 
-/// The right to write to a repository, or to remove from it; until dropped.
+/// The right to write to a repository, or to delete from it, until dropped.
 pub struct Lease {
     held: Arc<Held>,
     renewal: tokio::task::JoinHandle<()>,
@@ -71,33 +69,33 @@ struct Held {
     object: String,
     content: Bytes,
     /// When the lock was last written.
-    sign: Mutex<Sign>,
+    renewed: Mutex<LeaseTime>,
     is_released: AtomicBool,
 }
 
-/// An instant by two clocks: one stands still while the machine sleeps, the other may be set.
+/// An instant on two clocks: the monotonic one stops while the machine is suspended, and the wall clock can be changed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sign {
+pub(crate) struct LeaseTime {
     monotonic: Instant,
     wall: SystemTime,
 }
 
-impl Sign {
+impl LeaseTime {
     pub(crate) fn now() -> Self {
         Self { monotonic: Instant::now(), wall: SystemTime::now() }
     }
 
-    /// Whether nobody else takes its giver to be dead.
+    /// Whether a lease that was renewed at this instant is still valid for all other processes.
     pub(crate) fn is_fresh(&self) -> bool {
         let valid = LEASE - MARGIN;
-        // A clock that was set back tells nothing.
+        // A wall clock that was set back gives no information.
         let was_late = self.wall.elapsed().is_ok_and(|since| since >= valid);
         self.monotonic.elapsed() < valid && !was_late
     }
 }
 
 impl Repository {
-    /// Takes the right to make a backup; renewed in the background until dropped.
+    /// Takes a shared lease, as a backup needs. It is renewed in the background until dropped.
     ///
     /// # Errors
     /// [`RepositoryError::Busy`] while a prune runs.
@@ -105,23 +103,25 @@ impl Repository {
         self.take_lease(LeaseKind::Shared, holder).await
     }
 
-    /// The same, once whoever removes something is done or must be dead, if that is within `deadline`. `tell` hears who it is that is
-    /// waited for, and in the end that nobody is.
+    /// Like [`Repository::lease`], but waits up to `deadline` for an exclusive lease to be released or to expire.
+    /// `tell` receives the holder that is being waited for, and finally `None`.
     ///
     /// # Errors
-    /// [`RepositoryError::Busy`] when it took too long, and all that the repository may answer.
+    /// [`RepositoryError::Busy`] if the wait times out, and all errors of the repository.
     pub async fn lease_once_free(
         &self,
         holder: &str,
         deadline: Duration,
         tell: impl Fn(Option<String>) + Send + Sync,
     ) -> Result<Lease, RepositoryError> {
-        let end = tokio::time::Instant::now() + PATIENCE.min(deadline);
+        let end = tokio::time::Instant::now() + WAIT_TIMEOUT.min(deadline);
         loop {
             match self.lease(holder).await {
-                Err(RepositoryError::Busy { holder, .. }) if tokio::time::Instant::now() + LOOK < end => {
+                Err(RepositoryError::Busy { holder, .. })
+                    if tokio::time::Instant::now() + RETRY_INTERVAL < end =>
+                {
                     tell(Some(holder));
-                    tokio::time::sleep(LOOK).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 taken => {
                     tell(None);
@@ -131,14 +131,14 @@ impl Repository {
         }
     }
 
-    /// Keeps what is read from being removed meanwhile, where that can be: a restore must be possible from a store that is
-    /// full or may only be read, and beside the lock of a prune that died.
+    /// Tries to lock out pruning during a read. Failure is tolerated: a restore must work from a full or read-only
+    /// store, and despite the lock of a prune that died.
     pub(crate) async fn keep(&self, holder: &str) -> Option<Lease> {
-        let lease = tokio::time::timeout(KEEP_WITHIN, self.lease(holder)).await;
+        let lease = tokio::time::timeout(READ_LOCK_TIMEOUT, self.lease(holder)).await;
         let error = match lease {
             Ok(Ok(lease)) => return Some(lease),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("it took longer than {KEEP_WITHIN:?}"),
+            Err(_) => format!("it took longer than {READ_LOCK_TIMEOUT:?}"),
         };
         tracing::warn!(
             error,
@@ -151,12 +151,12 @@ impl Repository {
         let object = self.lock_name(kind);
         let lock = Lock { holder: holder.chars().take(MAX_HOLDER).collect() };
         let content = serde_json::to_vec(&lock).expect("a lock is plain JSON").into();
-        let sign = Mutex::new(Sign::now());
+        let renewed = Mutex::new(LeaseTime::now());
         let held =
-            Arc::new(Held { repository: self.clone(), object, content, sign, is_released: false.into() });
+            Arc::new(Held { repository: self.clone(), object, content, renewed, is_released: false.into() });
         held.renew().await?;
         if let Err(error) = self.check_conflicts(kind, &held.object).await {
-            // Failing that, it goes with time.
+            // If this fails, the lock expires.
             let _ = held.release().await;
             return Err(error);
         }
@@ -210,22 +210,22 @@ impl LeaseKind {
 
 impl Held {
     async fn renew(&self) -> Result<(), RepositoryError> {
-        let asked = Sign::now();
+        let asked = LeaseTime::now();
         if !self.is_valid() {
             return Err(RepositoryError::LeaseLost);
         }
         self.repository.0.objects.put(&self.object, self.content.clone()).await?;
-        let mut sign = self.sign.lock();
+        let mut renewed = self.renewed.lock();
         // The writing itself may have taken too long.
-        if !sign.is_fresh() {
+        if !renewed.is_fresh() {
             return Err(RepositoryError::LeaseLost);
         }
-        *sign = asked;
+        *renewed = asked;
         Ok(())
     }
 
     fn is_valid(&self) -> bool {
-        self.sign.lock().is_fresh()
+        self.renewed.lock().is_fresh()
     }
 
     async fn release(&self) -> Result<(), RepositoryError> {
@@ -245,7 +245,7 @@ impl Held {
 
 async fn renew_regularly(held: Arc<Held>) {
     loop {
-        tokio::time::sleep(RENEWAL).await;
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
         if let Err(error) = held.renew().await {
             tracing::warn!(%error, "the lease on the backup repository could not be renewed");
             if matches!(error, RepositoryError::LeaseLost) {
@@ -256,7 +256,7 @@ async fn renew_regularly(held: Arc<Held>) {
 }
 
 impl Lease {
-    /// Whether nobody else takes us to be dead.
+    /// Whether all other processes still respect this lease.
     pub fn is_valid(&self) -> bool {
         self.held.is_valid()
     }
@@ -276,13 +276,13 @@ impl Lease {
         &self.held.object
     }
 
-    /// As if no sign had been given for so long that others may have begun.
+    /// Simulates a renewal that is so late that others may have started.
     #[cfg(test)]
     fn lapse(&self) {
-        self.held.sign.lock().wall -= LEASE;
+        self.held.renewed.lock().wall -= LEASE;
     }
 
-    /// Gives it back.
+    /// Stops the renewal and releases the lock.
     pub async fn release(self) -> Result<(), RepositoryError> {
         self.renewal.abort();
         self.held.release().await
@@ -293,18 +293,18 @@ impl Drop for Lease {
     fn drop(&mut self) {
         self.renewal.abort();
         let held = Arc::clone(&self.held);
-        // Without a runtime, and when this fails, it goes with time.
+        // Without a runtime, or if the release fails, the lock expires.
         if !held.is_released.load(Ordering::Relaxed) && tokio::runtime::Handle::try_current().is_ok() {
             RELEASES.spawn(async move { held.release().await });
         }
     }
 }
 
-/// Leases that were dropped and are being given back.
+/// The pending releases of dropped leases.
 static RELEASES: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 
-/// Waits until leases that were dropped are given back, but not longer than so: a program that ends sooner leaves locks
-/// behind, which keep others away for a quarter of an hour.
+/// Waits up to `within` for dropped leases to be released. A program that exits earlier leaves locks behind, which
+/// block others for 15 minutes.
 pub async fn settle(within: Duration) {
     RELEASES.close();
     if tokio::time::timeout(within, RELEASES.wait()).await.is_err() {

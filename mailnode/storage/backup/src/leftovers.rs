@@ -1,9 +1,8 @@
-//! What backups that were not finished have left: packs that no manifest names. Bodies in them need not be uploaded again.
-//! The first backup of a group looks into the packs of all others too: a cluster that was restored has the mail of the one
-//! that was lost.
+//! Finds bodies in the packs that unfinished backups left behind, so that they need not be uploaded again. A group's
+//! first backup also searches all other packs, because a restored cluster has the same mail as the lost one.
 //!
-//! A prune removes packs that no backup of any cluster refers to, and none runs while a backup is made: so a backup may refer
-//! to whatever is there.
+//! A prune deletes only packs that no backup of any cluster refers to, and never runs during a backup. A backup may
+//! therefore refer to any existing pack.
 
 use std::cmp::Reverse;
 
@@ -19,41 +18,41 @@ use crate::{
     repository::READS_AT_ONCE,
 };
 
-/// Packs that are looked into, the newest; 32 GiB.
+/// How many of the newest packs are searched: 32 GiB.
 const PACKS: usize = 2048;
-/// The last bits of what is kept of a body: the number of its pack.
+/// The low bits of an index entry, which hold the number of its pack.
 const NUMBER: u64 = PACKS as u64 - 1;
-/// Bodies that are found again, of 8 bytes each: as many as so many packs hold of mail of 24 KB.
+/// The most index entries, of 8 bytes each: enough for that many packs with messages of 24 KB.
 const BODIES: usize = 1 << 21;
-/// The same with packs of finished backups: as many as are remembered. A restore has put them into another order, and tables of
-/// contents would be read again and again.
+/// The limit for packs of finished backups, which must fit into the deduplication cache. A restore reorders bodies, so
+/// tables of contents would otherwise be read repeatedly.
 const FINISHED_BODIES: usize = KNOWN_BODIES;
 
-/// Bodies in packs that came after the newest backup, or in all. Mail by the million would take too much memory with all that
-/// is known of it: where a body lies in its pack is read again when it is wanted.
+/// An index of the bodies in packs that are newer than the newest backup, or in all packs. Full locations for millions
+/// of bodies would take too much memory, so a pack's table of contents is read again on a match.
 #[derive(Default)]
 pub(crate) struct Leftovers {
     /// With their lengths.
     packs: Vec<(PackId, u64)>,
-    /// The start of each body's hash and, in the last bits, the number of its pack; ascending.
+    /// The prefix of each body's hash, with the number of its pack in the low bits; ascending.
     bodies: Vec<u64>,
 }
 
-/// A pack that may be looked into.
-struct Found {
+/// A candidate for the index.
+struct ListedPack {
     pack: PackId,
     bytes: u64,
     /// By the clock of the store.
     modified: Timestamp,
 }
 
-fn keep_newest(packs: &mut Vec<Found>) {
+fn keep_newest(packs: &mut Vec<ListedPack>) {
     packs.sort_unstable_by_key(|found| Reverse(found.modified));
     packs.truncate(PACKS);
 }
 
 impl Leftovers {
-    /// `all`: also packs that finished backups may refer to.
+    /// `all` includes the packs that finished backups may refer to.
     pub(crate) async fn list(repository: &Repository, all: bool) -> Result<Self, RepositoryError> {
         let objects = &repository.0.objects;
         let newest = repository.manifest_objects().await?.into_iter().map(|backup| backup.modified).max();
@@ -63,7 +62,7 @@ impl Leftovers {
         let add = |Listed { name, bytes, modified }: Listed| {
             let pack = PackId::from_object(&name).filter(|pack| !unusable.contains(pack));
             if let Some(pack) = pack.filter(|_| all || is_left(modified)) {
-                packs.push(Found { pack, bytes, modified });
+                packs.push(ListedPack { pack, bytes, modified });
             }
             if packs.len() >= 4 * PACKS {
                 keep_newest(&mut packs);
@@ -71,7 +70,7 @@ impl Leftovers {
         };
         objects.gather("packs/", None, add).await?;
         keep_newest(&mut packs);
-        let read = |Found { pack, bytes, modified }: Found| {
+        let read = |ListedPack { pack, bytes, modified }: ListedPack| {
             let most = if is_left(modified) { BODIES } else { FINISHED_BODIES };
             async move {
                 let bodies = bodies(repository, pack, bytes).await?;
@@ -98,19 +97,19 @@ impl Leftovers {
         self.bodies.extend(bodies.iter().map(|blob| start(&blob.hash) | number));
     }
 
-    /// Length of a pack with bodies that are found.
+    /// The length of an indexed pack.
     pub(crate) fn pack_bytes(&self, pack: PackId) -> Option<u64> {
         self.packs.iter().find(|(left, _)| *left == pack).map(|(_, bytes)| *bytes)
     }
 
-    /// Whether it is worth while to look for a body.
+    /// Whether a body may be in an indexed pack. False positives are possible.
     pub(crate) fn may_have(&self, hash: &Hash) -> bool {
         let start = start(hash);
         let from = self.bodies.partition_point(|body| *body < start);
         self.bodies.get(from).is_some_and(|body| body & !NUMBER == start)
     }
 
-    /// Where a body lies. The others of its pack are remembered: they are wanted next.
+    /// Locates a body, and caches the others in its pack, which are likely to be needed next.
     pub(crate) async fn find(
         &self,
         repository: &Repository,
@@ -136,13 +135,13 @@ impl Leftovers {
     }
 }
 
-/// The start of a hash, with room for the number of a pack.
+/// The prefix of a hash, with the bits for the pack number cleared.
 fn start(hash: &Hash) -> u64 {
     let start = hash.first_chunk::<8>().expect("a hash has 32 bytes");
     u64::from_be_bytes(*start) & !NUMBER
 }
 
-/// The bodies in a pack; none when it cannot be used.
+/// The bodies in a pack; empty if the pack is damaged.
 async fn bodies(repository: &Repository, pack: PackId, bytes: u64) -> Result<Vec<BlobRef>, RepositoryError> {
     match pack::bodies(repository, pack, bytes).await {
         Err(error) if error.is_damage() => {

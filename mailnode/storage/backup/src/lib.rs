@@ -1,9 +1,9 @@
-//! Backups: a repository in an object store or a directory, and the state of groups in it.
+//! Backups: stores the state of groups in a repository, which is an object store or a directory.
 //!
-//! Everything in a repository is sealed on this side, immutable and named by content or at random; a backup is there once
-//! its manifest is. The format is described in `docs/reference/backup-format.md`, the reasons in `docs/adr/0013-backups.md`.
-//! This crate reads and writes [`Store`](quorumail_store::Store)s; it knows neither Raft nor Kubernetes nor a mail
-//! protocol.
+//! Data in a repository is encrypted on the client, immutable, and named by content or at random. A backup exists once
+//! its manifest does. `docs/reference/backup-format.md` describes the format, and `docs/adr/0013-backups.md` the
+//! reasons. This crate reads and writes [`Store`](quorumail_store::Store)s; it does not depend on Raft, Kubernetes or
+//! any mail protocol.
 
 mod ahead;
 mod ancestry;

@@ -1,4 +1,4 @@
-//! Loading a backup: the state of its groups into a store in a directory, with bodies that stay in the repository.
+//! Loads the state of a backup's groups into a local store. The bodies stay in the repository.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -25,23 +25,23 @@ use crate::{
     seal::Kind,
 };
 
-/// Chunks and runs that wait to be loaded.
+/// Fetched chunks and runs that may be queued for loading.
 const WAITING: usize = 2;
 /// Commands that are replayed in one step, and their bytes.
 const REPLAYED_AT_ONCE: usize = 256;
 const REPLAYED_BYTES: usize = 8 << 20;
 
-/// How far the state of a group is.
+/// The position of a loaded group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reached {
     /// Raft log index of the last entry that is in it.
     pub log_index: u64,
-    /// The instant that it shows. Where damage ended it before the one that was asked for: from which on everything is missing.
+    /// The instant of the state. If damage ended the replay early, everything from this instant on is missing.
     pub at: Timestamp,
 }
 
 impl Reached {
-    /// When it goes no further than to this run.
+    /// The position if the replay stops before this run.
     fn up_to(self, run: &RunInfo) -> Self {
         Self { at: self.at.max(run.first_at), ..self }
     }
@@ -65,14 +65,14 @@ impl ReplayEnd {
     }
 }
 
-/// A backup that can be read as any store can. Bodies come from the repository when they are asked for.
+/// A backup that can be read like any store. Bodies are fetched from the repository on demand.
 pub struct LoadedBackup {
     store: Store,
     bodies: LoadedBodies,
     damage: Vec<Damage>,
     reached: BTreeMap<u32, Reached>,
     cut_short: Vec<u32>,
-    /// While it is read nothing of it is removed.
+    /// Locks out pruning while the backup is read.
     _kept: Option<Lease>,
 }
 
@@ -86,23 +86,23 @@ impl std::fmt::Debug for LoadedBackup {
 }
 
 impl LoadedBackup {
-    /// The state. Its calls block on disk and network; nothing is to be applied to it.
+    /// The loaded state, for reading only. Its calls block on disk and network.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// The bodies of the store's messages, for who reads many.
+    /// The bodies of the store's messages, for bulk reads.
     pub fn bodies(&self) -> &LoadedBodies {
         &self.bodies
     }
 
-    /// What could not be read of the state and of the archive; the rest is there. Bodies that cannot be read say so when they
-    /// are asked for.
+    /// The parts of the state and the archive that could not be read; the rest is loaded. An unreadable body is
+    /// reported only when it is requested.
     pub fn damage(&self) -> &[Damage] {
         &self.damage
     }
 
-    /// The groups that were loaded, and how far each is.
+    /// The loaded groups and their positions.
     pub fn reached(&self) -> &BTreeMap<u32, Reached> {
         &self.reached
     }
@@ -114,13 +114,13 @@ impl LoadedBackup {
 }
 
 impl Repository {
-    /// Loads groups of a backup into a directory, which must be empty or not there; all groups when none is named. With
-    /// `until`, commands of the archive are applied on top, up to and including that instant.
+    /// Loads groups of a backup into a directory, which must be empty or absent. An empty `groups` means all. With
+    /// `until`, the archive is replayed up to and including that instant.
     ///
     /// # Errors
-    /// [`RepositoryError::OutsideWindow`] when the archive does not lead to `until`, and all that the repository and the
-    /// store may answer. Damage in single objects is no error: see [`LoadedBackup::damage`]. Where the archive of a group is
-    /// damaged, or the state that it leads on from, that group ends there: see [`LoadedBackup::reached`].
+    /// [`RepositoryError::OutsideWindow`] if the archive does not reach `until`, and all errors of the repository and
+    /// the store. Damage in single objects is not an error: see [`LoadedBackup::damage`]. If a group's archive or its
+    /// starting state is damaged, its replay ends there: see [`LoadedBackup::reached`].
     pub async fn load(
         &self,
         manifest: &Manifest,
@@ -224,7 +224,7 @@ fn runs_until(
             backup: None,
         });
     }
-    // Those after the first that reaches it hold only what came later, or what is not to be applied.
+    // The runs after the first that passes `until` hold only later commands, or ones that must not be applied.
     if let Some(enough) = chain.iter().position(|run| run.last_at > until) {
         chain.truncate(enough + 1);
     }
@@ -283,13 +283,13 @@ impl Loading<'_> {
         }
         match (until, runs.first()) {
             (None, _) => Ok(Some(reached)),
-            // What is replayed relies upon all that was there.
+            // A replay needs the complete state.
             (Some(_), Some(first)) if !is_whole => Ok(Some(reached.up_to(first))),
             (Some(until), _) => self.replay_all(group, runs, until, reached).await.map(Some),
         }
     }
 
-    /// Whether all of it is there, whatever is known of where its bodies lie.
+    /// Loads a group's state. Returns whether it is complete, apart from the locations of its bodies.
     async fn state(&mut self, group: &GroupManifest, root: GroupRoot) -> Result<bool, RepositoryError> {
         for pack in &root.packs {
             let bodies = &self.bodies;
@@ -377,7 +377,7 @@ impl Loading<'_> {
             match self.replay(group, run, reached.log_index, until).await {
                 Ok(log_index) => reached = Reached { log_index, at: reached.at.max(run.last_at) },
                 Err(error) if error.is_damage() => {
-                    // Nobody knows how many messages are in it.
+                    // The number of messages in it is unknown.
                     self.damaged(group, &run.object(), &error, 0);
                     return Ok(reached.up_to(run));
                 }
@@ -387,7 +387,7 @@ impl Loading<'_> {
         Ok(Reached { at: until, ..reached })
     }
 
-    /// Applies a run's commands after `done`, or none where it is damaged; answers the index of the last one.
+    /// Applies a run's commands after `done`, or none if it is damaged. Returns the index of the last one.
     async fn replay(
         &self,
         group: &GroupManifest,
@@ -433,7 +433,7 @@ impl Loading<'_> {
 pub(crate) async fn feed<T>(read: impl Stream<Item = T>, to: mpsc::Sender<T>) {
     futures::pin_mut!(read);
     while let Some(item) = read.next().await {
-        // Whoever loads has given up, and says why.
+        // The loader has failed, and reports the error.
         if to.send(item).await.is_err() {
             break;
         }
@@ -459,14 +459,14 @@ struct Problem {
     messages: u64,
 }
 
-/// Puts pairs and places into the store, in its own thread.
+/// Writes pairs and body locations to the store, on a blocking thread.
 struct Filler {
     loader: StateLoader,
     packs: HashMap<PackId, u64>,
-    /// The origin of bodies whose place is not known.
+    /// The origin of bodies whose location is unknown.
     lost: u64,
     runs: mpsc::Receiver<RunRead>,
-    /// The run of the range that is being put; none in it when it is damaged.
+    /// The current range and its run, which is `None` if it is damaged.
     run: Option<(u64, Option<BodyRun>)>,
     /// No chunk was left out.
     is_whole: bool,
@@ -496,12 +496,12 @@ impl Filler {
                 }
             }
         }
-        // What comes behind the last body is not needed, but may be damaged.
+        // Runs after the last body are not needed, and may be damaged.
         self.runs.close();
         Ok(())
     }
 
-    /// Where a body lies. Bodies are asked for in ascending order.
+    /// Locates a body. Must be called in ascending order of ids.
     fn place(&mut self, id: u64, len: u32, hash: Option<BodyHash>) -> Result<BodyRef, RepositoryError> {
         let range = id / RUN_BODIES;
         while self.run.as_ref().is_none_or(|(current, _)| *current < range) {

@@ -1,4 +1,4 @@
-//! Manifests: what a backup consists of. Written last; without one there is no backup.
+//! Manifests, which list the contents of a backup. A manifest is written last, and the backup exists only from then on.
 
 use quorumail_store::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use crate::{
     format::{FORMAT, decode, encode},
 };
 
-/// What was counted in a backup.
+/// The statistics of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
     /// Mailboxes with mail.
@@ -17,14 +17,14 @@ pub struct Counts {
     pub messages: u64,
     /// Bodies of messages and queue entries; long ones consist of several.
     pub bodies: u64,
-    /// Sum of their lengths in bytes, each stored once or not.
+    /// Sum of their lengths in bytes, before deduplication.
     pub body_bytes: u64,
 }
 
 /// A pack that a group's backup refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PackUse {
-    /// Which pack.
+    /// The pack's id.
     pub pack: PackId,
     /// Length of the whole pack in bytes.
     pub bytes: u64,
@@ -35,19 +35,19 @@ pub struct PackUse {
 /// The backup of one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupManifest {
-    /// Which group: 0 is the directory.
+    /// The group's number; 0 is the directory.
     pub group: u32,
-    /// Of the cluster that body ids are told apart in.
+    /// The UID of the cluster, within which body ids are unique.
     pub cluster_uid: String,
-    /// What the store had applied; opaque, empty when the group held nothing.
+    /// The store's applied position. Opaque; empty if the group held nothing.
     pub position: Vec<u8>,
     /// Raft log index that it had applied; 0 when the group held nothing.
     pub log_index: u64,
     /// When the state was taken, by the node's clock: everything in it was proposed before.
     pub applied_at: Timestamp,
-    /// Where its root lies; none when the group held nothing.
+    /// The location of its root; `None` if the group held nothing.
     pub root: Option<BlobRef>,
-    /// What is in it.
+    /// Its statistics.
     pub counts: Counts,
     /// All packs that it refers to.
     pub packs: Vec<PackUse>,
@@ -56,7 +56,7 @@ pub struct GroupManifest {
 }
 
 impl GroupManifest {
-    /// As bytes, for an RPC's answer.
+    /// Encodes it for an RPC response.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
         out.extend_from_slice(&encode(self));
@@ -76,32 +76,32 @@ impl GroupManifest {
     }
 }
 
-/// The Kubernetes resources that a backup holds: where they lie.
+/// The location of a backup's Kubernetes resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resources {
     /// Their JSON.
     pub blob: BlobRef,
-    /// The pack that it lies in.
+    /// The pack that holds the blob.
     pub pack: PackUse,
 }
 
 /// The cluster that a backup was made of.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Of the resource MailCluster.
+    /// The name of the MailCluster.
     pub name: String,
-    /// Where it lives; empty outside Kubernetes.
+    /// The MailCluster's namespace; empty outside Kubernetes.
     pub namespace: String,
-    /// What tells it from all others, see [`Cluster::uid_of`].
+    /// Its unique id, see [`Cluster::uid_of`].
     pub uid: String,
 }
 
-/// Digits of a founding at the end of a uid.
+/// Hex digits of the founding number at the end of a UID.
 const FOUNDING_DIGITS: usize = 16;
 
 impl Cluster {
-    /// The uid of a cluster: its name, and a random number that it got when it was founded. One that was lost and founded
-    /// anew has the same name, other mail, and a log that begins again. 0: from before there were such numbers.
+    /// Builds a cluster's UID from its name and the random number that it got when it was created. A recreated cluster
+    /// has the same name, but other mail and a new log. `founding` is 0 for clusters that predate these numbers.
     pub fn uid_of(name: &str, founding: u64) -> String {
         match founding {
             0 => name.to_owned(),
@@ -109,7 +109,7 @@ impl Cluster {
         }
     }
 
-    /// The name in a uid: the same for those that were founded one after the other under it.
+    /// The name in a UID, which a recreated cluster shares with its predecessors.
     pub fn name_in(uid: &str) -> &str {
         match uid.rsplit_once('_') {
             Some((name, founding))
@@ -127,20 +127,20 @@ impl Cluster {
 pub enum Trigger {
     /// By the schedule of this BackupPolicy.
     Policy(String),
-    /// By this MailBackup, or a person.
+    /// By this MailBackup, or by a user.
     Manual(String),
     /// For this rehearsal.
     Rehearsal(String),
 }
 
-/// What a manifest is made of.
+/// The input to [`Repository::finish`](crate::Repository::finish).
 #[derive(Debug, Clone)]
 pub struct ManifestDraft {
-    /// Of what.
+    /// The source cluster.
     pub cluster: Cluster,
     /// When the backup started.
     pub started: Timestamp,
-    /// The backup that it was made against.
+    /// The backup that it is incremental to.
     pub parent: Option<BackupId>,
     /// Why it was made.
     pub trigger: Trigger,
@@ -152,7 +152,7 @@ pub struct ManifestDraft {
     pub version: String,
 }
 
-/// A backup.
+/// The description of a complete backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// Its name.
@@ -161,13 +161,13 @@ pub struct Manifest {
     pub repository: String,
     /// Id of the key that the repository was opened with.
     pub key_id: String,
-    /// Of what.
+    /// The source cluster.
     pub cluster: Cluster,
     /// When it started.
     pub started: Timestamp,
     /// When it was complete.
     pub finished: Timestamp,
-    /// The backup that it was made against.
+    /// The backup that it is incremental to.
     pub parent: Option<BackupId>,
     /// Why it was made.
     pub trigger: Trigger,
@@ -179,18 +179,18 @@ pub struct Manifest {
     pub version: String,
 }
 
-/// A backup in a list.
+/// The summary of a backup, for listings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BackupInfo {
     /// Its name.
     pub id: BackupId,
-    /// Of what.
+    /// The source cluster.
     pub cluster: Cluster,
     /// When it started.
     pub started: Timestamp,
     /// When it was complete.
     pub finished: Timestamp,
-    /// The backup that it was made against.
+    /// The backup that it is incremental to.
     pub parent: Option<BackupId>,
     /// Why it was made.
     pub trigger: Trigger,
@@ -207,7 +207,7 @@ pub struct BackupInfo {
 }
 
 impl Manifest {
-    /// All packs that the backup refers to; one may come more than once.
+    /// All packs that the backup refers to, possibly with duplicates.
     pub fn packs(&self) -> impl Iterator<Item = &PackUse> {
         self.groups
             .iter()
@@ -215,7 +215,7 @@ impl Manifest {
             .chain(self.resources.as_ref().map(|resources| &resources.pack))
     }
 
-    /// All of it but which packs it refers to, which is most of it.
+    /// Drops the pack lists, which take most of a manifest's memory.
     pub(crate) fn without_packs(mut self) -> Self {
         for group in &mut self.groups {
             group.packs = Vec::new();
@@ -223,7 +223,7 @@ impl Manifest {
         self
     }
 
-    /// When the last of its groups was taken: from then on an archive can lead on from it.
+    /// When its last group was copied. An archive can continue the backup from then on.
     pub(crate) fn taken_at(&self) -> Timestamp {
         self.groups.iter().map(|group| group.applied_at).max().unwrap_or(self.finished)
     }
@@ -238,7 +238,7 @@ impl Manifest {
         self.groups.iter().find(|found| found.group == group)
     }
 
-    /// In short.
+    /// Summarizes it for a listing.
     pub fn info(&self) -> BackupInfo {
         let mut counts = Counts::default();
         for group in &self.groups {

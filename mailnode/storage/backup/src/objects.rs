@@ -1,4 +1,4 @@
-//! Objects by name: one object store (S3 or a directory) with retries, a rate limit and errors that people understand.
+//! Accesses objects by name in S3 or a directory, with retries, a rate limit and readable errors.
 
 mod deletion;
 
@@ -31,17 +31,18 @@ use crate::{
     transport::{Moved, TransportError, payload},
 };
 
-/// Longer objects are uploaded in parts of this size: the smallest that S3 takes, for on a bad line each may have to be sent again.
+/// Longer objects are uploaded in parts of this size. It is the minimum of S3, because on a bad link each part may have
+/// to be sent again.
 const PART_BYTES: usize = 5 << 20;
-/// Parts of one object in the air.
+/// Concurrent part uploads for one object.
 const PARTS_AT_ONCE: usize = 2;
-/// Tries of a part or a read, each of a request that is tried again by itself.
+/// Attempts of a part upload or a read, in addition to the HTTP client's own retries.
 const TRIES: u32 = 5;
-/// Names in a page of a listing: as many as S3 tells at a time.
+/// Names in a page of a listing: the maximum of one S3 response.
 const PAGE: usize = if cfg!(test) { 3 } else { 1_000 };
-/// The same of a directory, which is read as a whole for each.
+/// The page size for a directory, which is read completely for each page.
 const DIRECTORY_PAGE: usize = if cfg!(test) { 3 } else { 100_000 };
-/// Longest part of what a store answered that is shown.
+/// The most characters of a store's error that are shown.
 const MAX_REASON: usize = 400;
 /// Longest name of a region that is shown.
 const MAX_REGION: usize = 64;
@@ -53,7 +54,7 @@ const PARSED_PREFIXES: [&str; 3] = ["packs/", "damaged/", "released/"];
 /// An object as a listing shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Listed {
-    /// Below the prefix.
+    /// Relative to the repository's prefix.
     pub(crate) name: String,
     pub(crate) bytes: u64,
     /// By the clock of the store.
@@ -71,7 +72,7 @@ impl Listed {
 pub(crate) struct Page {
     /// Ascending by name.
     pub(crate) objects: Vec<Listed>,
-    /// The name behind which the next page begins; none: there is no more.
+    /// The name after which the next page starts; `None` on the last page.
     pub(crate) last: Option<String>,
 }
 
@@ -82,20 +83,20 @@ pub(crate) struct Objects {
     prefix: String,
     location: String,
     rate: Option<Rate>,
-    /// The same for what is compressed to be sent: it costs others more than sending it does.
+    /// The rate limit for compression, which slows other work more than the upload does.
     compressing: Option<Rate>,
     gives_way: Option<GivesWay>,
     retry_for: Duration,
     moved: Moved,
 }
 
-/// What only one sort of place has.
+/// State that is specific to the backend.
 enum Place {
     S3 { bucket: Bucket, region: String },
     Directory(PathBuf),
 }
 
-/// Lets so many bytes a second pass.
+/// A rate limiter, in bytes per second.
 struct Rate {
     bytes_per_second: u64,
     free: Mutex<Instant>,
@@ -114,7 +115,7 @@ impl Rate {
 }
 
 impl Objects {
-    /// `create`: a directory that is not there is made.
+    /// With `create`, a missing directory is created.
     pub(crate) fn connect(
         location: &Location,
         limits: &Limits,
@@ -139,7 +140,7 @@ impl Objects {
                     return Err(RepositoryError::NoRepository { location: location.to_string() });
                 }
                 let store = LocalFileSystem::new_with_prefix(path);
-                let store = store.map_err(|error| no_directory(told(&error)))?.with_fsync(true);
+                let store = store.map_err(|error| no_directory(describe(&error)))?.with_fsync(true);
                 (Arc::new(store), Place::Directory(path.clone()), String::new())
             }
         };
@@ -164,7 +165,7 @@ impl Objects {
         &self.location
     }
 
-    /// Writes an object, in parts when it is long; one of the same name is replaced.
+    /// Writes or replaces an object, in parts if it is large.
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), RepositoryError> {
         match &self.place {
             Place::S3 { bucket, .. } if bytes.len() > PART_BYTES => {
@@ -221,8 +222,8 @@ impl Objects {
         self.persist(action, name, attempt).await.map_err(|error| self.classify(action, name, &error))
     }
 
-    /// Tries again what the retries of single requests below do not cover: requests that are not repeated by themselves, and
-    /// those that were cut off after they had been on their way for long.
+    /// Retries what the HTTP client does not: requests that it never repeats, and those that were interrupted after
+    /// running for a long time.
     async fn persist<T, F: Future<Output = object_store::Result<T>>>(
         &self,
         action: &'static str,
@@ -236,28 +237,28 @@ impl Objects {
                 Err(error) => error,
             };
             if was_cut(&error) {
-                // Of a slow line, only the time in which nothing moved counts.
+                // On a slow link, only the time without progress counts.
                 since = since.max(self.moved.at());
             }
-            let told = self.classify(action, name, &error);
+            let classified = self.classify(action, name, &error);
             let may_pass = !is_lost(&error)
                 && !is_untrusted(&error)
                 && !is_unsupported(&error)
                 && !is_archived(&error)
                 && matches!(
-                    told,
+                    classified,
                     RepositoryError::StorageFailed { .. } | RepositoryError::Unreachable { .. }
                 );
             if !may_pass || tries >= TRIES || since.elapsed() >= self.retry_for {
                 return Err(error);
             }
-            tracing::warn!(name, error = %told, "retrying");
+            tracing::warn!(name, error = %classified, "retrying");
             tokio::time::sleep(Duration::from_millis(100 << tries)).await;
             tries += 1;
         }
     }
 
-    /// Each part is tried again by itself, and all of them only when the store has lost the upload.
+    /// Retries each part separately. The whole upload restarts only if the store has lost it.
     async fn put_parts(
         &self,
         store: &dyn MultipartStore,
@@ -274,13 +275,13 @@ impl Objects {
             };
             let Err(error) = written.await else { return Ok(()) };
             if !is_lost(&error) {
-                // The store drops what is not completed by itself in time; we need not insist.
+                // Best effort: the store eventually discards incomplete uploads.
                 if let Err(error) = store.abort_multipart(&path, &upload).await {
                     tracing::debug!(name, %error, "failed to abort an unsuccessful upload");
                 }
                 return Err(error);
             }
-            // It may be complete, and only the answer was lost: long objects are written once.
+            // The upload may be complete, with only the response lost. Large objects are never overwritten.
             let there = self.store.head(&path).await;
             if there.is_ok_and(|there| there.size == bytes.len() as u64) {
                 return Ok(());
@@ -348,14 +349,14 @@ impl Objects {
         self.retrying("reading", name, || async {
             let found = self.store.get(&self.path(name)).await?;
             let bytes = found.bytes().await?;
-            // Once it is here: the server does not wait for us.
+            // Throttle after the download, because the server does not wait for a slow reader.
             self.pass(bytes.len()).await;
             Ok(bytes)
         })
         .await
     }
 
-    /// A part of an object; shorter when the object ends before.
+    /// Reads a range of an object. The result is shorter if the object ends earlier.
     pub(crate) async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, RepositoryError> {
         self.retrying("reading", name, || async {
             self.pass(usize::try_from(range.end - range.start).unwrap_or(usize::MAX)).await;
@@ -364,16 +365,16 @@ impl Objects {
         .await
     }
 
-    /// All objects whose names start with `prefix`, which ends with a slash or is empty; ascending by name. Some 200 bytes
-    /// of memory each: where there may be very many, [`Objects::gather`] keeps only what is wanted of them.
+    /// Lists all objects under `prefix`, which ends with a slash or is empty, ascending by name. Each takes about 200
+    /// bytes of memory, so use [`Objects::gather`] for large listings.
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<Listed>, RepositoryError> {
         let mut found = Vec::new();
         self.gather(prefix, None, |listed| found.push(listed)).await?;
         Ok(found)
     }
 
-    /// Gives `add` all objects whose names start with `prefix`, or only those whose names come after another one as well;
-    /// ascending by name. A repository of a terabyte has 65,000 packs.
+    /// Passes to `add` each object under `prefix` whose name sorts after `after`, ascending by name. A repository of a
+    /// terabyte has 65,000 packs.
     pub(crate) async fn gather(
         &self,
         prefix: &str,
@@ -388,7 +389,7 @@ impl Objects {
         }
     }
 
-    /// The first objects whose names start with `prefix` and come after another one: for who does not need to see all of them.
+    /// Lists one page of the objects under `prefix` whose names sort after `after`.
     pub(crate) async fn page(&self, prefix: &str, after: Option<&str>) -> Result<Page, RepositoryError> {
         let (most, is_in_order) = match &self.place {
             Place::S3 { .. } => (PAGE, true),
@@ -397,7 +398,7 @@ impl Objects {
         let listing = self.retrying("listing", prefix, || async {
             let (mut found, mut objects) = (self.listed(prefix, after), Vec::new());
             while let Some(listed) = found.try_next().await? {
-                // Names that are not ours may be spelt otherwise where the store is told what to begin after.
+                // The store may encode foreign names differently when it applies the start offset.
                 if is_foreign(&listed.name) || after.is_some_and(|after| *listed.name <= *after) {
                     continue;
                 }
@@ -434,7 +435,7 @@ impl Objects {
         }
     }
 
-    /// What the store lists below a prefix and behind a name, as it comes: from S3 ascending by name, from a directory in any order.
+    /// Streams the raw listing under `prefix` and after `after`: ascending by name from S3, unordered from a directory.
     fn listed(&self, prefix: &str, after: Option<&str>) -> BoxStream<'static, object_store::Result<Listed>> {
         let path = self.path(prefix);
         let prefix = (!path.as_ref().is_empty()).then_some(&path);
@@ -478,14 +479,14 @@ impl Objects {
         self.compressing.is_some()
     }
 
-    /// To be waited for before so many bytes are compressed.
+    /// Waits until the rate limit allows this many bytes to be compressed.
     pub(crate) async fn pace(&self, bytes: usize) {
         if let Some(rate) = &self.compressing {
             rate.pass(bytes as u64).await;
         }
     }
 
-    /// What is more urgent than this, when it is under way.
+    /// The work that takes priority over backups, if it is running.
     pub(crate) fn more_urgent(&self) -> Option<&GivesWay> {
         self.gives_way.as_ref().filter(|other| other.is_busy())
     }
@@ -498,7 +499,7 @@ impl Objects {
         use object_store::Error;
         let location = self.location.clone();
         let whole = in_full(error);
-        let reason = told(error);
+        let reason = describe(error);
         if whole.contains("NoSuchBucket") {
             return RepositoryError::WrongBucket { location };
         }
@@ -549,11 +550,11 @@ impl Objects {
             _ if REFUSED.iter().any(|code| whole.contains(code)) => {
                 RepositoryError::AccessDenied { location, reason }
             }
-            // A gateway in front of the store has answers of its own for what it does not find.
+            // A gateway in front of the store may return 404 for other reasons.
             Error::NotFound { .. } if !self.location.starts_with("s3://") || whole.contains("NoSuchKey") => {
                 RepositoryError::Missing { object: name.to_owned() }
             }
-            // Behind its end: of a directory, and of S3 (416).
+            // A read past the end of an object, in a directory or in S3 (416).
             _ if whole.contains("Requested range was invalid") || whole.contains("InvalidRange") => {
                 RepositoryError::damaged(name, "it is truncated")
             }
@@ -561,7 +562,7 @@ impl Objects {
         }
     }
 
-    /// A store that has the bucket elsewhere answers with a redirect, or with the region that it expects.
+    /// For a bucket in another region, a store responds with a redirect, or with the region that it expects.
     fn wrong_region(
         &self,
         error: &(dyn std::error::Error + 'static),
@@ -585,7 +586,7 @@ impl Objects {
     }
 }
 
-/// Leaves the first by name, ascending.
+/// Sorts by name and keeps the first `most`.
 fn keep_first(objects: &mut Vec<Listed>, most: usize) {
     objects.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     objects.truncate(most);
@@ -597,33 +598,33 @@ pub(crate) fn causes<'a>(
     std::iter::successors(Some(error), |error| error.source())
 }
 
-/// An error with its causes, for people.
-pub(crate) fn told(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut told = in_full(error);
-    if let Some((end, _)) = told.char_indices().nth(MAX_REASON) {
-        told.truncate(end);
+/// Formats an error with its causes, truncated for messages.
+pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = in_full(error);
+    if let Some((end, _)) = text.char_indices().nth(MAX_REASON) {
+        text.truncate(end);
     }
-    told
+    text
 }
 
 /// An error with its causes, each once.
 pub(crate) fn in_full(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut told = String::new();
+    let mut text = String::new();
     for cause in causes(error) {
         let cause = cause.to_string();
-        if !told.contains(&cause) {
-            told = if told.is_empty() { cause } else { format!("{told}: {cause}") };
+        if !text.contains(&cause) {
+            text = if text.is_empty() { cause } else { format!("{text}: {cause}") };
         }
     }
-    told
+    text
 }
 
-/// Whether the connection ended, or the other side fell silent.
+/// Whether the connection was interrupted or timed out.
 fn was_cut(error: &(dyn std::error::Error + 'static)) -> bool {
     causes(error).any(|cause| cause.is::<HttpError>())
 }
 
-/// Whether the store knows an upload no longer: not the bucket.
+/// Whether the store no longer knows a multipart upload, as opposed to the bucket.
 fn is_lost(error: &object_store::Error) -> bool {
     matches!(error, object_store::Error::NotFound { .. }) && in_full(error).contains("NoSuchUpload")
 }
@@ -633,7 +634,7 @@ fn is_archived(error: &object_store::Error) -> bool {
     in_full(error).contains("InvalidObjectState")
 }
 
-/// Whether the other side has a certificate that does not count, which no other try mends.
+/// Whether the server's certificate is untrusted, which a retry cannot fix.
 fn is_untrusted(error: &(dyn std::error::Error + 'static)) -> bool {
     causes(error).any(|cause| matches!(cause.downcast_ref(), Some(TransportError::Untrusted(_))))
 }

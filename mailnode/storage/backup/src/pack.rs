@@ -1,7 +1,7 @@
-//! Packs: sealed blobs one after the other, and a sealed table of contents at the end.
+//! Packs: a sequence of encrypted blobs, followed by an encrypted table of contents.
 //!
-//! Header: magic, format, three zeros, the pack's id. Each blob's nonce is the offset at which it starts. Footer: offset
-//! and length of the table, magic. Every byte belongs to one of these, so a check of a pack covers all of it.
+//! Header: magic, format, three zeros, the pack's id. Each blob's nonce is the offset at which it starts. Footer:
+//! offset and length of the table, magic. Every byte belongs to one of these, so a check of a pack covers all of it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -16,11 +16,11 @@ const MAGIC: [u8; 4] = *b"QMPK";
 const END_MAGIC: [u8; 4] = *b"QMPE";
 pub(crate) const HEADER_LEN: usize = 24;
 const FOOTER_LEN: usize = 12;
-/// What is read first of a pack for its table of contents, some 45 bytes for each blob.
+/// Bytes first read from the end of a pack to get its table of contents, which has about 45 bytes per blob.
 const END_BYTES: u64 = 64 << 10;
 /// A pack is closed once it has this size.
 pub(crate) const PACK_BYTES: usize = 16 << 20;
-/// What a pack is filled in: with its last blob and its table of contents it is somewhat longer.
+/// The capacity of a pack's buffer. The last blob and the table of contents may exceed [`PACK_BYTES`].
 const BUFFER_BYTES: usize = PACK_BYTES + (2 << 20);
 
 /// An entry of the table of contents.
@@ -46,10 +46,10 @@ impl PackWriter {
         Self::filling(Vec::new(), keys)
     }
 
-    /// Fills a buffer that another pack was in, see [`buffer_of`].
+    /// Reuses the buffer of an earlier pack, see [`buffer_of`].
     pub(crate) fn filling(mut buffer: Vec<u8>, keys: &Keys) -> Self {
         let id = PackId::random();
-        // All at once: one that grows is copied each time, and what it was in before is held by the allocator for a while.
+        // Allocate once: growing copies the buffer, and the allocator holds on to the old memory for a while.
         buffer.reserve_exact(BUFFER_BYTES);
         buffer.extend_from_slice(&MAGIC);
         buffer.extend_from_slice(&[FORMAT, 0, 0, 0]);
@@ -57,7 +57,7 @@ impl PackWriter {
         Self { id, sealer: keys.pack(id), buffer, entries: Vec::new(), compressor: compressor() }
     }
 
-    /// Adds a blob, and its copy right behind it where it has one. The plain bytes are at most [`seal::MAX_PLAIN`] long.
+    /// Adds a blob, followed by a copy if its kind has one. `plain` has at most [`seal::MAX_PLAIN`] bytes.
     pub(crate) fn add(&mut self, kind: Kind, hash: Hash, plain: &[u8]) -> BlobRef {
         assert!(plain.len() <= seal::MAX_PLAIN, "a blob of {} bytes is too long", plain.len());
         let start = self.buffer.len();
@@ -72,7 +72,7 @@ impl PackWriter {
         blob
     }
 
-    /// Seals what stands in the buffer from `start` on.
+    /// Encrypts the buffer from `start` on.
     fn seal(&mut self, kind: Kind, hash: Hash, start: usize) -> BlobRef {
         self.sealer.seal(nonce(start), &[], &mut self.buffer, start);
         let offset = u32::try_from(start).expect("a pack is closed long before it has 4 GiB");
@@ -85,7 +85,7 @@ impl PackWriter {
         self.buffer.len() >= PACK_BYTES
     }
 
-    /// The object.
+    /// Appends the table of contents and the footer, and returns the object.
     pub(crate) fn finish(mut self) -> (PackId, Bytes) {
         let start = self.buffer.len();
         let contents = encode(&self.entries);
@@ -101,7 +101,7 @@ impl PackWriter {
     }
 }
 
-/// The buffer of a pack that has been written, empty; a fresh one when somebody still has the pack, or it was very long.
+/// Reclaims the buffer of an uploaded pack. Returns a new one if the pack is still shared, or was oversized.
 pub(crate) fn buffer_of(pack: Bytes) -> Vec<u8> {
     match pack.try_into_mut() {
         Ok(mut buffer) if buffer.capacity() <= BUFFER_BYTES => {
@@ -118,7 +118,7 @@ fn nonce(offset: usize) -> [u8; 12] {
     nonce
 }
 
-/// Opens a blob that was read from its pack, and checks that it is the one that is meant.
+/// Decrypts a blob that was read from its pack, and checks that it has the expected hash.
 pub(crate) fn open(keys: &Keys, kind: Kind, blob: &BlobRef, sealed: &[u8]) -> Result<Bytes, RepositoryError> {
     let (hash, plain) = open_at(keys, kind, blob.pack, blob.offset, sealed)?;
     if hash != blob.hash {
@@ -130,7 +130,7 @@ pub(crate) fn open(keys: &Keys, kind: Kind, blob: &BlobRef, sealed: &[u8]) -> Re
     Ok(plain)
 }
 
-/// Opens whatever blob lies at a place; its own hash is checked.
+/// Decrypts the blob at an offset, and checks it against the hash in its own envelope.
 pub(crate) fn open_at(
     keys: &Keys,
     kind: Kind,
@@ -150,11 +150,11 @@ pub(crate) fn open_at(
     Ok((hash, plain))
 }
 
-/// What a check of a whole pack found.
+/// The result of checking a whole pack.
 #[derive(Debug, Default)]
 pub(crate) struct Checked {
     pub(crate) blobs: u64,
-    /// Offsets of blobs that are bad, and why.
+    /// The offsets of damaged blobs, with the reasons.
     pub(crate) bad: Vec<(u32, String)>,
 }
 
@@ -184,7 +184,7 @@ pub(crate) fn check(keys: &Keys, id: PackId, bytes: &[u8]) -> Result<Checked, Re
     Ok(checked)
 }
 
-/// Where the bodies in a pack of this length lie, by its table of contents alone.
+/// Locates the bodies in a pack of this length, reading only its table of contents.
 pub(crate) async fn bodies(
     repository: &Repository,
     id: PackId,
@@ -240,7 +240,7 @@ fn contents(keys: &Keys, id: PackId, bytes: &[u8]) -> Result<(Vec<Entry>, usize)
     Ok((table(keys, id, start, &bytes[start..start + len])?, start))
 }
 
-/// Where the table of contents of a pack of this length starts, and its length; `end` are the last bytes of the pack.
+/// The offset and length of the table of contents in a pack of this length. `end` holds the pack's last bytes.
 fn footer(id: PackId, end: &[u8], bytes: u64) -> Result<(usize, usize), RepositoryError> {
     let damaged = || RepositoryError::damaged(id.object(), "its footer is invalid");
     let footer = end.last_chunk::<FOOTER_LEN>().ok_or_else(damaged)?;
@@ -280,7 +280,7 @@ mod tests {
 
     type Blob = (Kind, Vec<u8>, BlobRef);
 
-    /// A pack, and what lies in it with copies.
+    /// A sample pack and its blobs, including their copies.
     fn sample(keys: &Keys) -> (Vec<Blob>, PackId, Bytes) {
         let mut writer = PackWriter::new(keys);
         let contents = [

@@ -1,4 +1,4 @@
-//! Packs by number: where many things lie in few packs, each takes four bytes to say in which, and not sixteen.
+//! Numbers packs, so that a reference to one takes four bytes instead of sixteen.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ pub(crate) struct PackNumbers {
 }
 
 impl PackNumbers {
-    /// The pack's number; it gets one when it has none.
+    /// Returns the pack's number, and assigns one if necessary.
     pub(crate) fn number(&mut self, pack: PackId) -> u32 {
         let next = u32::try_from(self.packs.len()).expect("there are fewer than 2^32 packs");
         let number = *self.numbers.entry(pack).or_insert(next);
@@ -25,17 +25,15 @@ impl PackNumbers {
         number
     }
 
-    /// How many have one.
     pub(crate) fn len(&self) -> u64 {
         self.packs.len() as u64
     }
 
-    /// The pack that has a number.
     pub(crate) fn pack(&self, number: u32) -> Option<PackId> {
         self.packs.get(number as usize).copied()
     }
 
-    /// The number of a pack that has one.
+    /// Returns the pack's number, without assigning one.
     pub(crate) fn known(&self, pack: PackId) -> Option<u32> {
         self.numbers.get(&pack).copied()
     }
@@ -50,7 +48,7 @@ pub(crate) struct PackTable {
 }
 
 impl PackTable {
-    /// The pack's number, with so many more bytes of it referred to.
+    /// Counts `live_bytes` more of a pack as referenced, and returns its number.
     pub(crate) fn add(&mut self, pack: PackId, live_bytes: u64) -> u32 {
         let number = self.packs.number(pack);
         if number as usize == self.live_bytes.len() {
@@ -64,7 +62,7 @@ impl PackTable {
         Place { pack: self.add(blob.pack, blob.len.into()), offset: blob.offset, len: blob.len }
     }
 
-    /// As [`PackTable::place`], for one that has a copy.
+    /// Like [`PackTable::place`], for a blob that has a copy.
     pub(crate) fn place_twice(&mut self, blob: &BlobRef) -> Place {
         self.add(blob.pack, blob.len.into());
         self.place(blob)

@@ -1,4 +1,4 @@
-//! What a backup knows already: the blobs of the backup that it is made against.
+//! The blobs that an incremental backup can reuse from its parent.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,9 +9,9 @@ use crate::{
     seal::Kind,
 };
 
-/// Of a pack that the parent refers to less than so many percent of, live blobs are stored anew, so that it can go.
+/// If the parent uses less than this percentage of a pack, its live blobs are uploaded again, so that it can be pruned.
 const SHARED_PERCENT: u64 = 30;
-/// The parent's newest runs, whose bodies are remembered before the first new one is stored.
+/// How many of the parent's newest runs are loaded into the deduplication cache before the first new body is stored.
 const RUNS_REMEMBERED: usize = 16;
 
 /// The parent of a group's backup.
@@ -24,7 +24,7 @@ pub(crate) struct Parent {
 }
 
 impl Parent {
-    /// None when the parent is of no use: of another group, from a later state, or unreadable.
+    /// `None` if the parent is unusable: of another group, from a later state, or unreadable.
     pub(crate) async fn read(
         repository: &Repository,
         parent: &GroupManifest,
@@ -85,7 +85,7 @@ impl Parent {
         self.packs.contains_key(&blob.pack).then_some(blob)
     }
 
-    /// A run's bodies; none when it cannot be read, so that they are stored anew.
+    /// Reads a run. `None` if it is damaged, so that its bodies are uploaded again.
     pub(crate) async fn read_run(
         &self,
         repository: &Repository,
@@ -106,7 +106,7 @@ impl Parent {
         }
     }
 
-    /// The bodies that are most likely to come again.
+    /// Caches the parent's newest bodies, which are the most likely to recur.
     pub(crate) async fn newest_bodies(
         &self,
         repository: &Repository,
@@ -125,7 +125,7 @@ impl Parent {
     }
 }
 
-/// The packs of the parent that are there, whole as far as is known, and referred to well enough.
+/// The parent's packs that exist, have no known damage, and contain enough live data.
 async fn usable_packs(
     repository: &Repository,
     parent: &GroupManifest,
@@ -150,8 +150,8 @@ async fn usable_packs(
     Ok(usable.map(|used| (used.pack, used.bytes)).collect())
 }
 
-/// What the whole backup that the parent is part of refers to in each pack: after a restore, mail of one pack may be spread over
-/// many groups. Empty when that backup is not the cluster's newest.
+/// The bytes of each pack that all groups of the parent's backup use together. After a restore, the mail in one pack
+/// may be spread over many groups. Empty unless that backup is the cluster's newest.
 async fn live_bytes_of_all_groups(
     repository: &Repository,
     parent: &GroupManifest,

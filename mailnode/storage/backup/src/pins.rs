@@ -78,8 +78,8 @@ impl Repository {
         if is_protected { written } else { Err(RepositoryError::LeaseLost) }
     }
 
-    /// Like [`Repository::pin`], but succeeds during a prune if the backup has a pin already. The lock of a cluster that
-    /// died while it was pruning thus does not delay the promotion of its standby.
+    /// Like [`Repository::pin`], but succeeds during a prune if the backup has a pin already. The lock of a cluster
+    /// that died while it was pruning thus does not delay the promotion of its standby.
     pub async fn share_pin(&self, backup: &BackupId, holder: &str) -> Result<Manifest, RepositoryError> {
         let pinned = self.pin(backup, holder).await;
         if !matches!(pinned, Err(RepositoryError::Busy { .. })) {

@@ -1,8 +1,8 @@
-//! Pruning: backups go that retention lets go or that people name, then what no backup refers to any more.
+//! Pruning deletes expired or explicitly named backups, and then the data that no backup refers to.
 //!
-//! Manifests go first, packs after them: killed in between, only things remain that nothing refers to, and the next prune
-//! removes them. A pack that no manifest names may belong to a backup that is under way: it is left until it is old, and
-//! nobody makes a backup while a prune runs. Pinned backups always stay.
+//! Manifests are deleted before packs, so an interrupted prune leaves only unreferenced objects, which the next one
+//! deletes. An unreferenced pack may belong to a backup in progress: it is kept for a grace period, and no backup runs
+//! during a prune. Pinned backups always stay.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -26,10 +26,10 @@ use crate::{
     retention::{self, ArchiveKept, Reason, Retention},
 };
 
-/// Packs that nothing refers to are left for so long, as a rule.
+/// The default grace period for unreferenced packs.
 pub const PRUNE_GRACE: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Objects that one request removes, so that each is short.
+/// Objects that one request deletes. The limit keeps each request short.
 const REMOVED_AT_ONCE: usize = 100;
 
 /// What a prune did, or would do.
@@ -37,22 +37,22 @@ const REMOVED_AT_ONCE: usize = 100;
 pub struct Pruned {
     /// Backups that stay, oldest first, and why.
     pub kept: Vec<(BackupId, Vec<Reason>)>,
-    /// Backups that went.
+    /// Deleted backups.
     pub removed: Vec<BackupId>,
-    /// Packs that went.
+    /// The number of deleted packs.
     pub packs: u64,
-    /// Bytes of packs and of the archive that went.
+    /// Bytes of the deleted packs and archive runs.
     pub bytes: u64,
-    /// Runs of the archive that went.
+    /// The number of deleted archive runs.
     pub archive_runs: u64,
-    /// Packs and runs that nothing needs and that are too young to go: a later prune removes them.
+    /// Unreferenced packs and runs that are still within the grace period. A later prune deletes them.
     pub waiting: u64,
-    /// Why packs and archive were left alone: manifests that cannot be read, which may refer to them. Remove these backups,
-    /// or restore the objects.
+    /// Unreadable manifests, which block the deletion of packs and runs because they may refer to them. Delete these
+    /// backups, or restore the objects.
     pub held_back: Vec<String>,
 }
 
-/// How far the packs of a repository were looked through for those that nothing refers to.
+/// The progress of the search for unreferenced packs.
 #[derive(Default)]
 pub(crate) struct LookedThrough {
     packs: AtomicU64,
@@ -60,21 +60,21 @@ pub(crate) struct LookedThrough {
 }
 
 impl Repository {
-    /// Packs that prunes and removals have looked at since the repository was opened, and how many backups refer to: zero of zero while
-    /// the backups are still read.
+    /// The packs that prunes and deletions have examined since the repository was opened, and the number that backups
+    /// refer to. Both are zero while the manifests are being read.
     pub fn looked_through(&self) -> (u64, u64) {
         let LookedThrough { packs, total } = &self.0.looked_through;
         (packs.load(Ordering::Relaxed), total.load(Ordering::Relaxed))
     }
 
-    /// Removes backups that retention lets go, and what no backup refers to. Backups that are not `wanted` here (those of
-    /// another policy, those made by hand) are left alone. With `dry_run` nothing is removed. `grace` is [`PRUNE_GRACE`]
-    /// outside tests.
+    /// Deletes the backups that retention does not keep, and all unreferenced data. Backups that `wanted` rejects, such
+    /// as manual ones or those of another policy, are left alone. With `dry_run` nothing is deleted. `grace` is
+    /// [`PRUNE_GRACE`] outside tests.
     ///
     /// # Errors
-    /// [`RepositoryError::AccessDenied`] if the store refuses or ignores a deletion,
-    /// [`RepositoryError::Busy`] while a backup is made or another prune runs, and all that the repository may answer. What
-    /// was removed until then stays removed; another prune goes on.
+    /// [`RepositoryError::AccessDenied`] if the store refuses or ignores a deletion, [`RepositoryError::Busy`] during a
+    /// backup or another prune, and all errors of the repository. Earlier deletions are not undone; the next prune
+    /// continues.
     pub async fn prune(
         &self,
         wanted: impl Fn(&BackupInfo) -> bool,
@@ -93,13 +93,12 @@ impl Repository {
         .await
     }
 
-    /// Removes backups by name, those that cannot be read as well, and then as a prune does what none of the others refers to.
-    /// `with_instants`: also where a continuous archive leads on from them to instants that could not be restored without.
+    /// Deletes backups by name, even unreadable ones, and then unreferenced data as a prune does. `with_instants`
+    /// allows it even if that shortens a restore window of the continuous archive.
     ///
     /// # Errors
-    /// As [`Repository::prune`]; [`RepositoryError::NoBackup`] when one is not there,
-    /// [`RepositoryError::BadConfiguration`] when one is pinned, and
-    /// [`RepositoryError::NeededByArchive`]: nothing was removed then.
+    /// As [`Repository::prune`]. Also, before anything is deleted: [`RepositoryError::NoBackup`] if one does not exist,
+    /// [`RepositoryError::BadConfiguration`] if one is pinned, and [`RepositoryError::NeededByArchive`].
     pub async fn delete(
         &self,
         names: &[String],
@@ -129,14 +128,14 @@ impl Repository {
     }
 }
 
-/// A backup without what its manifest says of packs.
-struct Known {
+/// A backup, with its pack lists in compact form.
+struct CompactBackup {
     manifest: Manifest,
-    /// A bit for each pack by number, set when the backup refers to it: many backups are known at a time.
+    /// A bitmap of the packs that it refers to, by number. Many backups are in memory at once.
     packs: Vec<u64>,
 }
 
-impl Known {
+impl CompactBackup {
     fn new(manifest: Manifest, numbers: &mut PackNumbers) -> Self {
         let mut packs: Vec<u64> = Vec::new();
         for used in manifest.packs() {
@@ -155,28 +154,28 @@ impl Known {
     }
 }
 
-/// All backups that there are.
-struct There {
+/// All backups in the repository.
+struct Catalog {
     /// Oldest first.
-    backups: Vec<Known>,
-    /// Of the packs that they refer to.
+    backups: Vec<CompactBackup>,
+    /// Numbers the packs that they refer to.
     numbers: PackNumbers,
     unreadable: Vec<Unreadable>,
     pins: Vec<Pin>,
 }
 
-/// What the continuous archive of a cluster leads on from.
+/// The backups that a cluster's continuous archive starts from.
 #[derive(Default)]
 struct Bases {
     cluster_uid: String,
-    /// Backups that stay for it.
+    /// The backups that are kept for the archive.
     backups: HashSet<BackupId>,
-    /// When the first of them was taken: of those before it only the backup itself is left. None where all of the archive stays.
+    /// When the first of them was taken. Earlier backups lose their archive. `None` if the whole archive is kept.
     begin: Option<Timestamp>,
 }
 
 impl Bases {
-    fn new(backups: &[Known], kept: &ArchiveKept) -> Self {
+    fn new(backups: &[CompactBackup], kept: &ArchiveKept) -> Self {
         let manifests = backups.iter().map(|backup| &backup.manifest);
         let mut manifests: Vec<&Manifest> =
             manifests.filter(|manifest| manifest.cluster.uid == kept.cluster_uid).collect();
@@ -191,25 +190,25 @@ impl Bases {
         }
     }
 
-    /// Whether an archive may lead on from a backup, of this cluster or another.
-    fn lead_on_from(&self, manifest: &Manifest) -> bool {
+    /// Whether an archive may continue a backup, of this cluster or another.
+    fn may_continue(&self, manifest: &Manifest) -> bool {
         manifest.cluster.uid != self.cluster_uid
             || self.begin.is_none_or(|begin| manifest.taken_at() >= begin)
     }
 }
 
-/// What becomes of an object.
-enum Fate {
-    Stays,
-    /// It stays, and so do all up to this name.
-    StaysUpTo(String),
-    /// It goes when it is older.
-    Waits,
-    /// It goes, and with it an object that says something of it.
-    Goes(Option<String>),
+/// What a prune does with an object.
+enum Verdict {
+    Keep,
+    /// Keep it, and all objects up to this name.
+    KeepUpTo(String),
+    /// Keep it until its grace period ends.
+    Defer,
+    /// Delete it, together with the named marker, if any.
+    Delete(Option<String>),
 }
 
-/// Objects of one sort that went, or would go.
+/// Counts the objects of one kind that were deleted, or would be.
 #[derive(Default)]
 struct Cleared {
     objects: u64,
@@ -225,16 +224,16 @@ struct Pruning<'a> {
 }
 
 impl Pruning<'_> {
-    async fn there(&self) -> Result<There, RepositoryError> {
+    async fn catalog(&self) -> Result<Catalog, RepositoryError> {
         let mut numbers = PackNumbers::default();
         let (mut backups, mut unreadable) =
-            self.repository.manifests(|manifest| Known::new(manifest, &mut numbers)).await?;
+            self.repository.manifests(|manifest| CompactBackup::new(manifest, &mut numbers)).await?;
         let known: HashSet<String> = backups
             .iter()
             .map(|backup| backup.manifest.id.to_string())
             .chain(unreadable.iter().map(|bad| bad.id.clone()))
             .collect();
-        // What was not found a moment ago and is listed again is a backup all the same.
+        // A manifest that was not found a moment ago but is listed again still counts as a backup.
         for Listed { name, .. } in self.repository.manifest_objects().await? {
             let id = name["backups/".len()..].to_owned();
             if !known.contains(&id) {
@@ -249,15 +248,15 @@ impl Pruning<'_> {
             let id = pin.backup.to_string();
             unreadable.retain(|bad| bad.id != id);
             match self.repository.base_manifest(&pin.backup).await {
-                // As the oldest, so that it takes no place in the retention from a backup that can be restored.
-                Ok(manifest) => backups.insert(0, Known::new(manifest, &mut numbers)),
+                // Insert it as the oldest, so that it does not displace a restorable backup from the retention.
+                Ok(manifest) => backups.insert(0, CompactBackup::new(manifest, &mut numbers)),
                 Err(error) if error.is_damage() => {
                     unreadable.push(Unreadable { id, reason: error.to_string() })
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok(There { backups, numbers, unreadable, pins })
+        Ok(Catalog { backups, numbers, unreadable, pins })
     }
 
     async fn by_retention(
@@ -266,7 +265,7 @@ impl Pruning<'_> {
         retention: &Retention,
         zone: &TimeZone,
     ) -> Result<Pruned, RepositoryError> {
-        let There { backups, numbers, unreadable, pins } = self.there().await?;
+        let Catalog { backups, numbers, unreadable, pins } = self.catalog().await?;
         let bases = match &retention.archive {
             Some(kept) => Bases::new(&backups, kept),
             None => Bases::default(),
@@ -275,7 +274,7 @@ impl Pruning<'_> {
         let instants: Vec<_> = backups.iter().map(|backup| backup.manifest.started).collect();
         let newest_first: Vec<usize> = (0..backups.len()).rev().filter(|number| is_wanted[*number]).collect();
         let reasons = retention::keep_in_order(&instants, &newest_first, retention, zone);
-        let mut pruned = Pruned { held_back: unreadable.iter().map(told).collect(), ..Pruned::default() };
+        let mut pruned = Pruned { held_back: unreadable.iter().map(describe).collect(), ..Pruned::default() };
         let (mut going, mut staying) = (Vec::new(), Vec::new());
         for ((backup, mut reasons), is_wanted) in backups.into_iter().zip(reasons).zip(is_wanted) {
             let id = backup.manifest.id.clone();
@@ -301,7 +300,7 @@ impl Pruning<'_> {
     }
 
     async fn by_name(&self, names: &[String], with_instants: bool) -> Result<Pruned, RepositoryError> {
-        let There { backups, numbers, mut unreadable, pins } = self.there().await?;
+        let Catalog { backups, numbers, mut unreadable, pins } = self.catalog().await?;
         if let Some(pin) = pins.iter().find(|pin| names.contains(&pin.backup.to_string())) {
             return Err(RepositoryError::BadConfiguration(format!(
                 "the backup {} is pinned by {}, which reads mail from it; see `quorumail backup pin list`",
@@ -324,7 +323,7 @@ impl Pruning<'_> {
         let mut pruned = Pruned {
             kept: staying.iter().map(unlimited).collect(),
             removed: names.iter().filter_map(|name| name.parse().ok()).collect(),
-            held_back: unreadable.iter().map(told).collect(),
+            held_back: unreadable.iter().map(describe).collect(),
             ..Pruned::default()
         };
         self.remove("backups/", None, names.iter().map(|name| format!("backups/{name}")).collect()).await?;
@@ -332,13 +331,17 @@ impl Pruning<'_> {
         Ok(pruned)
     }
 
-    /// Refuses that stretches of time, any instant of which can be restored, become shorter without some backups.
-    async fn keep_instants(&self, going: &[Known], staying: &[Known]) -> Result<(), RepositoryError> {
+    /// Fails if deleting the `going` backups would shorten a restore window.
+    async fn keep_instants(
+        &self,
+        going: &[CompactBackup],
+        staying: &[CompactBackup],
+    ) -> Result<(), RepositoryError> {
         let clusters: BTreeSet<&str> =
             going.iter().map(|backup| backup.manifest.cluster.uid.as_str()).collect();
         for uid in clusters {
             let runs = self.repository.inventory(uid).await?.runs();
-            let of_it = |backup: &&Known| backup.manifest.cluster.uid == uid;
+            let of_it = |backup: &&CompactBackup| backup.manifest.cluster.uid == uid;
             let left = staying.iter().filter(of_it).map(|backup| &backup.manifest);
             let left = windows_from(left, &runs);
             let all = going.iter().chain(staying).filter(of_it).map(|backup| &backup.manifest);
@@ -353,10 +356,11 @@ impl Pruning<'_> {
         Ok(())
     }
 
-    /// Removes what no backup needs that stays. While one cannot be read nothing goes: it may need any of it.
+    /// Deletes the data that no remaining backup needs. An unreadable backup prevents that, because it may need any of
+    /// it.
     async fn clear_up(
         &self,
-        staying: &[Known],
+        staying: &[CompactBackup],
         numbers: &PackNumbers,
         bases: &Bases,
         pruned: &mut Pruned,
@@ -394,7 +398,7 @@ impl Pruning<'_> {
 
     async fn packs(
         &self,
-        staying: &[Known],
+        staying: &[CompactBackup],
         numbers: &PackNumbers,
         old_before: Timestamp,
     ) -> Result<Cleared, RepositoryError> {
@@ -406,24 +410,24 @@ impl Pruning<'_> {
         let fate = |found: &Listed| {
             looked_through.packs.fetch_add(1, Ordering::Relaxed);
             match PackId::from_object(&found.name).filter(|pack| !is_used(*pack)) {
-                None => Fate::Stays,
-                Some(_) if found.modified > old_before => Fate::Waits,
-                Some(pack) => Fate::Goes(Some(format!("damaged/{pack}"))),
+                None => Verdict::Keep,
+                Some(_) if found.modified > old_before => Verdict::Defer,
+                Some(pack) => Verdict::Delete(Some(format!("damaged/{pack}"))),
             }
         };
         self.clear("packs/", fate).await
     }
 
-    /// Runs that end before the oldest backup of their group that the archive leads on from, and what nodes told of clusters of which
-    /// no backup stays.
+    /// Deletes the runs that end before the oldest backup that their archive continues, and the progress reports of
+    /// clusters without a remaining backup.
     async fn archive(
         &self,
-        staying: &[Known],
+        staying: &[CompactBackup],
         bases: &Bases,
         old_before: Timestamp,
     ) -> Result<Cleared, RepositoryError> {
         let mut needed_after = BTreeMap::<(&str, u32), u64>::new();
-        let leading = staying.iter().filter(|backup| bases.lead_on_from(&backup.manifest));
+        let leading = staying.iter().filter(|backup| bases.may_continue(&backup.manifest));
         // For each cluster, the partitions above this one are missing from one of these backups.
         let mut in_all = BTreeMap::<&str, u32>::new();
         for backup in leading.clone() {
@@ -436,31 +440,36 @@ impl Pruning<'_> {
         }
         let clusters: HashSet<&str> = staying.iter().map(|backup| &*backup.manifest.cluster.uid).collect();
         let fate = |found: &Listed| {
-            let goes = if found.modified > old_before { Fate::Waits } else { Fate::Goes(None) };
-            if let Some(cluster) = archive::told_of(&found.name) {
-                // Of a cluster that is no more it is never written again, and its archive reaches no further than this tells.
-                return if clusters.contains(&*cluster) { Fate::Stays } else { goes };
+            let goes = if found.modified > old_before { Verdict::Defer } else { Verdict::Delete(None) };
+            if let Some(cluster) = archive::report_cluster(&found.name) {
+                // A cluster that is gone never rewrites its report, and its archive reaches only as far as the report
+                // says.
+                return if clusters.contains(&*cluster) { Verdict::Keep } else { goes };
             }
-            let Some(run) = RunInfo::from_object(&found.name, found.bytes) else { return Fate::Stays };
+            let Some(run) = RunInfo::from_object(&found.name, found.bytes) else { return Verdict::Keep };
             let is_added = in_all.get(run.cluster_uid.as_str()).is_some_and(|last| run.group > *last);
             if is_added && run.is_announcement() {
-                return Fate::StaysUpTo(archive::behind_runs(&run.cluster_uid, run.group));
+                return Verdict::KeepUpTo(archive::behind_runs(&run.cluster_uid, run.group));
             }
             match needed_after.get(&(run.cluster_uid.as_str(), run.group)) {
-                // They ascend: a month of them need not be looked at.
+                // Runs ascend, so the rest, possibly a month of them, need not be listed.
                 Some(index) if run.first > index.saturating_add(1) => {
-                    Fate::StaysUpTo(archive::behind_runs(&run.cluster_uid, run.group))
+                    Verdict::KeepUpTo(archive::behind_runs(&run.cluster_uid, run.group))
                 }
-                Some(index) if run.last > *index => Fate::Stays,
-                // Of no use, or the cluster's first backup will hold more than this.
+                Some(index) if run.last > *index => Verdict::Keep,
+                // The run is obsolete, or the cluster's first backup will cover it.
                 _ => goes,
             }
         };
         self.clear("archive/", fate).await
     }
 
-    /// Removes what is to go below a prefix.
-    async fn clear(&self, prefix: &str, fate: impl Fn(&Listed) -> Fate) -> Result<Cleared, RepositoryError> {
+    /// Deletes the objects under `prefix` that `fate` selects.
+    async fn clear(
+        &self,
+        prefix: &str,
+        fate: impl Fn(&Listed) -> Verdict,
+    ) -> Result<Cleared, RepositoryError> {
         let (mut cleared, mut after) = (Cleared::default(), None::<String>);
         loop {
             let page = self.repository.0.objects.page(prefix, after.as_deref()).await?;
@@ -470,10 +479,10 @@ impl Pruning<'_> {
                     continue;
                 }
                 match fate(&found) {
-                    Fate::Stays => {}
-                    Fate::StaysUpTo(name) => after = Some(name),
-                    Fate::Waits => cleared.waiting += 1,
-                    Fate::Goes(with) => {
+                    Verdict::Keep => {}
+                    Verdict::KeepUpTo(name) => after = Some(name),
+                    Verdict::Defer => cleared.waiting += 1,
+                    Verdict::Delete(with) => {
                         cleared.objects += 1;
                         cleared.bytes += found.bytes;
                         going.extend(with);
@@ -511,11 +520,11 @@ impl Pruning<'_> {
     }
 }
 
-fn unlimited(backup: &Known) -> (BackupId, Vec<Reason>) {
+fn unlimited(backup: &CompactBackup) -> (BackupId, Vec<Reason>) {
     (backup.manifest.id.clone(), vec![Reason::Unlimited])
 }
 
-fn told(bad: &Unreadable) -> String {
+fn describe(bad: &Unreadable) -> String {
     format!("{}: {}", bad.id, bad.reason)
 }
 
@@ -554,10 +563,11 @@ mod tests {
     fn each_backup_is_known_with_the_packs_that_it_refers_to() {
         let mut numbers = PackNumbers::default();
         let pack = |number: u8| PackId([number; 16]);
-        let known = [0..70, 60..140, 0..0].map(|packs| Known::new(manifest(packs.map(pack)), &mut numbers));
+        let known =
+            [0..70, 60..140, 0..0].map(|packs| CompactBackup::new(manifest(packs.map(pack)), &mut numbers));
         for number in 0..150 {
             let is_used =
-                |backup: &Known| numbers.known(pack(number)).is_some_and(|known| backup.uses(known));
+                |backup: &CompactBackup| numbers.known(pack(number)).is_some_and(|known| backup.uses(known));
             let expected = [(0..70).contains(&number), (60..140).contains(&number), false];
             assert_eq!(known.iter().map(is_used).collect::<Vec<_>>(), expected, "{number}");
         }

@@ -1,4 +1,4 @@
-//! The repository: opened with a key, and the backups in it.
+//! Opens a repository, and manages its keys and manifests.
 
 mod key_check;
 
@@ -29,7 +29,7 @@ use crate::{
 };
 
 pub(crate) const HEAD: &str = "repository.json";
-/// Where the slots of keys lie.
+/// The prefix of the key slots.
 const KEYS: &str = "keys/";
 /// Objects that are read at once.
 pub(crate) const READS_AT_ONCE: usize = 8;
@@ -45,7 +45,7 @@ struct Head {
     format: u8,
     id: String,
     created: String,
-    /// Tells the master key of this repository from one that lost a race to make it.
+    /// Distinguishes this repository's master key from that of a process that lost the race to create it.
     check: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     checksum: Option<String>,
@@ -79,7 +79,7 @@ pub(crate) struct Inner {
 pub struct Listing {
     /// Oldest first, by ancestry: ids and start times may be out of order.
     pub backups: Vec<BackupInfo>,
-    /// What looks like a backup and cannot be read.
+    /// Manifests that cannot be read.
     pub unreadable: Vec<Unreadable>,
 }
 
@@ -88,7 +88,7 @@ pub struct Listing {
 pub struct Unreadable {
     /// The name of the object, below `backups/`.
     pub id: String,
-    /// Why.
+    /// Why it cannot be read.
     pub reason: String,
 }
 
@@ -102,7 +102,7 @@ impl std::fmt::Debug for Repository {
 }
 
 impl Repository {
-    /// Opens the repository, and makes it when there is none.
+    /// Opens the repository, or creates it if there is none.
     ///
     /// # Errors
     /// See [`RepositoryError`]; each says what to do.
@@ -116,7 +116,7 @@ impl Repository {
         Ok(repository)
     }
 
-    /// Opens a repository that is there.
+    /// Opens an existing repository.
     ///
     /// # Errors
     /// See [`RepositoryError`]; each says what to do.
@@ -128,8 +128,8 @@ impl Repository {
         }
     }
 
-    /// The slot of the key comes first, so that a repository that is there can be opened; of several who make it at once,
-    /// one writes the head and the others take its key.
+    /// Writes the key slot first, so that an existing repository can always be opened. Of several concurrent creators,
+    /// one writes the header, and the others adopt its master key.
     async fn create(config: RepositoryConfig, objects: Objects) -> Result<Self, RepositoryError> {
         let master: [u8; 32] = rand::random();
         let (key_id, slot) = background({
@@ -207,31 +207,31 @@ impl Repository {
         }))
     }
 
-    /// Makes the copies that are missing: of a repository that is new, or from before there were any.
+    /// Writes the redundant copies that a new repository, or one from an earlier version, lacks.
     async fn keep_copies(&self) -> Result<(), RepositoryError> {
         let objects = &self.0.objects;
         let there: HashSet<String> = objects.list(COPIES).await?.into_iter().map(|copy| copy.name).collect();
         if !there.contains(&copy_of(HEAD)) {
-            twice::mend::<Head>(objects, HEAD).await?;
+            twice::repair::<Head>(objects, HEAD).await?;
         }
         let slot = format!("{KEYS}{}", self.0.key_id);
         if !there.contains(&copy_of(&slot)) {
-            twice::mend::<Slot>(objects, &slot).await?;
+            twice::repair::<Slot>(objects, &slot).await?;
         }
         Ok(())
     }
 
-    /// Looks at all that is kept twice, and mends it; answers which objects were damaged, and how.
-    pub(crate) async fn mend(&self) -> Result<Vec<(String, String)>, RepositoryError> {
+    /// Checks and repairs the header, the key slots and their copies. Returns each damaged object with a description.
+    pub(crate) async fn repair(&self) -> Result<Vec<(String, String)>, RepositoryError> {
         let objects = &self.0.objects;
-        let mut damage = Vec::from_iter(twice::mend::<Head>(objects, HEAD).await?);
+        let mut damage = Vec::from_iter(twice::repair::<Head>(objects, HEAD).await?);
         for slot in slots(objects).await? {
-            damage.extend(twice::mend::<Slot>(objects, &slot).await?);
+            damage.extend(twice::repair::<Slot>(objects, &slot).await?);
         }
         Ok(damage)
     }
 
-    /// The same repository over connections of its own.
+    /// Returns the same repository with new connections.
     pub(crate) fn reconnect(&self) -> Result<Self, RepositoryError> {
         let Inner { config, master, id, key_id, .. } = &*self.0;
         let objects = Objects::connect(&config.location, &config.limits, false)?;
@@ -249,7 +249,7 @@ impl Repository {
         })))
     }
 
-    /// Names the repository; never used again for another.
+    /// The repository's unique id.
     pub fn id(&self) -> &str {
         &self.0.id
     }
@@ -267,7 +267,7 @@ impl Repository {
         &self.0.key_id
     }
 
-    /// Where it lies, for people.
+    /// Its location, formatted for messages.
     pub fn location(&self) -> &str {
         self.0.objects.location()
     }
@@ -277,21 +277,21 @@ impl Repository {
         Ok(slots(&self.0.objects).await?.into_iter().map(|name| name[KEYS.len()..].to_owned()).collect())
     }
 
-    /// Lets another key open the repository; answers its id. To rotate a key: add the new one, open with it, remove the
-    /// old one.
+    /// Adds a key that opens the repository, and returns its id. To rotate a key: add the new one, open with it, and
+    /// remove the old one.
     pub async fn add_key(&self, key: &BackupKey) -> Result<String, RepositoryError> {
         let (key, master) = (key.clone(), self.0.master);
         let (id, slot) = background(move || Slot::new(&key, &master)).await;
         let name = format!("{KEYS}{id}");
         if !self.0.objects.put_new(&name, twice::encode(&slot).into()).await? {
-            // A slot of the same key, sealed with another nonce: nothing to add, once it is known to open.
+            // The key already has a slot, sealed with another nonce.
             tracing::debug!(id, "the key already opens the repository");
         }
-        twice::mend::<Slot>(&self.0.objects, &name).await?;
+        twice::repair::<Slot>(&self.0.objects, &name).await?;
         Ok(id)
     }
 
-    /// The key opens the repository no longer.
+    /// Removes a key, so that it no longer opens the repository.
     ///
     /// # Errors
     /// [`RepositoryError::BadConfiguration`] for the key that the repository was opened with.
@@ -314,14 +314,14 @@ impl Repository {
         self.0.objects.keeps_deleted().await
     }
 
-    /// All backups, and what looks like one and cannot be read.
+    /// Lists all backups, and the manifests that cannot be read.
     pub async fn list(&self) -> Result<Listing, RepositoryError> {
         let (backups, unreadable) = self.manifests(|manifest| manifest.info()).await?;
         Ok(Listing { backups, unreadable })
     }
 
-    /// What `keep` makes of each manifest, oldest first. Each names all packs of its backup, 2 MB of them for a terabyte: who
-    /// wants to know all backups does not keep that.
+    /// Maps each manifest with `keep`, oldest first. A manifest lists all of its packs, which takes 2 MB for a
+    /// terabyte, so callers should keep less.
     pub(crate) async fn manifests<T>(
         &self,
         keep: impl FnMut(Manifest) -> T,
@@ -329,7 +329,7 @@ impl Repository {
         self.read_manifests(self.manifest_objects().await?, keep).await
     }
 
-    /// The same of those that were found below `backups/`.
+    /// Like [`Repository::manifests`], for objects that were already listed below `backups/`.
     pub(crate) async fn read_manifests<T>(
         &self,
         found: Vec<Listed>,
@@ -363,7 +363,7 @@ impl Repository {
         Ok((oldest_first(kept), unreadable))
     }
 
-    /// A backup.
+    /// Reads a backup's manifest.
     pub async fn manifest(&self, id: &BackupId) -> Result<Manifest, RepositoryError> {
         let name = id.object();
         let sealed = match self.0.objects.get(&name).await {
@@ -379,7 +379,8 @@ impl Repository {
         Ok(manifest)
     }
 
-    /// Stores the Kubernetes resources of a backup that is under way, unless its parent has the same. With the bytes that were sent.
+    /// Stores the Kubernetes resources of a running backup, unless its parent has the same. Also returns the number of
+    /// bytes uploaded.
     pub async fn store_resources(
         &self,
         json: &[u8],
@@ -395,7 +396,7 @@ impl Repository {
         if let Some((parent, known)) = known.filter(|(_, known)| known.blob.hash == hash)
             && !self.unusable_packs().await?.contains(&known.blob.pack)
         {
-            // Read back: of what is damaged there is to be another copy.
+            // Read them back, so that a damaged copy is replaced.
             match self.resources(parent).await {
                 Ok(_) => return Ok((*known, 0)),
                 Err(error) if error.is_damage() => tracing::warn!(%error, "uploading the resources again"),
@@ -416,11 +417,11 @@ impl Repository {
         self.read_blob(Kind::Resources, &resources.blob).await.map(Some)
     }
 
-    /// Makes a backup of what was taken: writes its manifest, after which it is there. The lease must have been held since
-    /// before the first group was taken.
+    /// Completes a backup by writing its manifest. The lease must have been held since before the first group was
+    /// copied.
     ///
     /// # Errors
-    /// [`RepositoryError::LeaseLost`], or [`RepositoryError::Missing`] when a pack that it refers to is not there.
+    /// [`RepositoryError::LeaseLost`], or [`RepositoryError::Missing`] if a pack that it refers to does not exist.
     pub async fn finish(&self, draft: ManifestDraft, lease: &Lease) -> Result<BackupId, RepositoryError> {
         let mut groups = draft.groups;
         groups.sort_unstable_by_key(|group| group.group);
@@ -448,7 +449,8 @@ impl Repository {
             return Err(RepositoryError::LeaseLost);
         }
         let written = self.0.objects.put(&name, sealed.into()).await;
-        // After an error it may be there all the same; and when it took long, a prune may have begun that does not know of it.
+        // A failed write may still have stored the manifest. After a slow write, a prune may have started without
+        // seeing it.
         if written.is_err() || !lease.is_valid() {
             let removed = self.0.objects.discard(&name).await;
             written?;
@@ -458,7 +460,7 @@ impl Repository {
         Ok(manifest.id)
     }
 
-    /// Those of the packs that are wanted that are there, with their lengths.
+    /// The lengths of the existing packs that `wanted` selects.
     pub(crate) async fn pack_sizes(
         &self,
         wanted: impl Fn(PackId) -> bool,
@@ -483,7 +485,7 @@ impl Repository {
         Ok(found.into_iter().filter_map(pack).collect())
     }
 
-    /// A blob, or its copy where it is damaged.
+    /// Reads a blob, or its copy if it is damaged.
     pub(crate) async fn read_blob(&self, kind: Kind, blob: &BlobRef) -> Result<Bytes, RepositoryError> {
         match self.read_at(kind, blob).await {
             Err(error) if error.is_damage() && kind.has_copy() => {
@@ -496,7 +498,7 @@ impl Repository {
         }
     }
 
-    /// A blob from where it lies, and from nowhere else.
+    /// Reads a blob, without falling back to its copy.
     pub(crate) async fn read_at(&self, kind: Kind, blob: &BlobRef) -> Result<Bytes, RepositoryError> {
         let range = u64::from(blob.offset)..u64::from(blob.offset) + u64::from(blob.len);
         let sealed = self.0.objects.get_range(&blob.pack.object(), range).await?;
@@ -506,7 +508,7 @@ impl Repository {
         pack::open(&self.0.keys, kind, blob, &sealed)
     }
 
-    /// Ends what takes longer than the deadline.
+    /// Cancels `work` at the configured deadline.
     pub(crate) async fn within_deadline<T>(
         &self,
         work: impl Future<Output = Result<T, RepositoryError>>,
@@ -517,7 +519,8 @@ impl Repository {
             .unwrap_or(Err(RepositoryError::DeadlineExceeded { seconds: deadline.as_secs() }))
     }
 
-    /// When this listing was made, by the clock of the store; for what only one clock may decide.
+    /// The current time by the object store's clock, for decisions that must not mix clocks. Renews the lease to read
+    /// it.
     pub(crate) async fn store_clock(&self, lease: &Lease) -> Result<Option<Timestamp>, RepositoryError> {
         lease.renew().await?;
         let locks = self.0.objects.list("locks/").await?;
@@ -548,8 +551,8 @@ async fn read_head(objects: &Objects) -> Result<Option<Head>, RepositoryError> {
     }
 }
 
-/// The names of all slots. There is always one, for the key in use cannot be removed: without any they were lost, and their
-/// copies tell which there were.
+/// The names of all slots. The key in use cannot be removed, so an empty listing means that the slots were lost, and
+/// their copies give the names.
 async fn slots(objects: &Objects) -> Result<Vec<String>, RepositoryError> {
     let found = objects.list(KEYS).await?;
     if !found.is_empty() {
@@ -559,7 +562,7 @@ async fn slots(objects: &Objects) -> Result<Vec<String>, RepositoryError> {
     Ok(copies.into_iter().map(|copy| copy.name[COPIES.len()..].to_owned()).collect())
 }
 
-/// The master key, when the key opens this slot.
+/// Returns the master key, if the key opens this slot.
 async fn unlock_slot(
     objects: &Objects,
     name: &str,

@@ -1,4 +1,4 @@
-//! Which backups stay. Pure.
+//! Decides which backups to keep. No I/O.
 
 use std::collections::HashSet;
 
@@ -8,50 +8,52 @@ use serde::{Deserialize, Serialize};
 
 use crate::archive::{MAX_LAG, Window};
 
-/// How many backups stay. All zero: all stay.
+/// How many backups to keep. If all counts are zero, all backups are kept.
 ///
-/// With `archive` also those stay that a continuous archive leads on from.
+/// With `archive`, the backups that a continuous archive starts from are kept too.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// The newest so many.
+    /// Keep this many of the newest backups.
     pub last: u32,
-    /// The newest of each of so many days that have one.
+    /// Keep the newest backup of each of this many days that have one.
     pub daily: u32,
-    /// The newest of each of so many weeks (ISO 8601: from Monday on) that have one.
+    /// Keep the newest backup of each of this many weeks (ISO 8601: from Monday) that have one.
     pub weekly: u32,
-    /// The newest of each of so many months that have one.
+    /// Keep the newest backup of each of this many months that have one.
     pub monthly: u32,
-    /// The newest of each of so many years that have one.
+    /// Keep the newest backup of each of this many years that have one.
     pub yearly: u32,
-    /// How much of the continuous archive of a cluster stays; none: all that leads on from a backup.
+    /// How much of a cluster's continuous archive to keep. `None` keeps all that continues a backup.
     pub archive: Option<ArchiveKept>,
 }
 
-/// Every instant from `since` on that the continuous archive of a cluster leads to stays one that can be restored. What only
-/// earlier ones need of it goes, and leaves the backups themselves.
+/// Keeps every instant from `since` on restorable that a cluster's continuous archive reaches. Runs that only earlier
+/// instants need are deleted; the backups themselves are not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveKept {
     pub(crate) cluster_uid: String,
     since: Timestamp,
-    /// Stretches of time that it leads over without a gap. Ascending.
+    /// The periods that the archive covers without a gap, ascending.
     windows: Vec<Window>,
 }
 
 impl ArchiveKept {
-    /// `windows`: what can be restored of the cluster, ascending.
+    /// `windows` are the cluster's restore windows, ascending.
     pub fn new(cluster_uid: &str, since: Timestamp, windows: &[Window]) -> Self {
-        // One of a single instant is a backup that no archive leads on from.
+        // A window of a single instant is a backup that no archive continues.
         let windows = windows.iter().filter(|window| window.earliest < window.latest);
         Self { cluster_uid: cluster_uid.to_owned(), since, windows: windows.copied().collect() }
     }
 
-    /// When it began or went on after a gap since then, and when it may have: until what came after a backup is shipped, nothing tells
-    /// whether it leads on from there. The backups of these instants stay: nothing leads over a gap. `taken`, and the answer: ascending.
+    /// The instants after `since` at which the archive started or resumed after a gap, or may have: whether it
+    /// continues a backup is unknown until the next entries are shipped. The backups at these instants are kept,
+    /// because no replay crosses a gap. `taken` and the result are ascending.
     fn begins(&self, taken: &[Timestamp]) -> Vec<Timestamp> {
         let lag = i64::try_from(MAX_LAG.as_millis()).unwrap_or(i64::MAX);
         let shipped = taken.last().map_or(0, |newest| newest.0.saturating_sub(lag));
         let is_led_to = |at: Timestamp| self.windows.iter().any(|w| (w.earliest..=w.latest).contains(&at));
-        // Not all of them are windows of a single instant: one whose groups were taken at different ones is none at all.
+        // Not all of these have a window of a single instant: a backup whose groups were copied at different times has
+        // none.
         let open = taken.iter().copied().filter(|at| at.0 > shipped && !is_led_to(*at));
         let begins = self.windows.iter().map(|window| window.earliest).chain(open);
         let mut begins: Vec<Timestamp> = begins.filter(|begin| *begin > self.since).collect();
@@ -60,7 +62,7 @@ impl ArchiveKept {
     }
 }
 
-/// Why a backup stays.
+/// Why a backup is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reason {
     /// No rule applies to it, or it is pinned.
@@ -75,17 +77,17 @@ pub enum Reason {
     Monthly,
     /// The newest of a year.
     Yearly,
-    /// A continuous archive leads on from it, or will.
+    /// A continuous archive starts from it, or will.
     Archive,
 }
 
-/// A part of the calendar; equal for instants in the same one.
+/// Identifies a calendar day, week, month or year.
 type Period = (i16, i8, i8);
-/// How many periods, why a backup of one stays, and the period of an instant.
+/// The number of periods to keep, the reason to record, and the function that maps an instant to its period.
 type Rule = (u32, Reason, fn(&jiff::Zoned) -> Period);
 
-/// Why each of the backups stays, in the order of `instants`; nothing for those that go. Days, weeks, months and years are
-/// those of the time zone. Of backups of the same instant, the last one is the newest.
+/// The reasons to keep each backup, in the order of `instants`; empty for those to delete. Days, weeks, months and
+/// years are those of the time zone. Among backups with the same instant, the last one is the newest.
 pub fn keep(instants: &[Timestamp], retention: &Retention, zone: &TimeZone) -> Vec<Vec<Reason>> {
     let mut newest_first: Vec<usize> = (0..instants.len()).collect();
     newest_first.sort_by_key(|backup| std::cmp::Reverse((instants[*backup], *backup)));
@@ -132,9 +134,9 @@ pub(crate) fn keep_in_order(
     reasons
 }
 
-/// Which backups of a cluster its archive needs: the newest from before the instants that are kept, or else the oldest, those that ended
-/// a gap or may have, and of the others that came later so many that one can take its place in time. A quarter of the archive lies
-/// between two of them at most. `taken`: when each was, ascending.
+/// Selects the backups that a cluster's archive needs: the newest before the retained period, or else the oldest; those
+/// that ended a gap, or may have; and enough later ones for one to replace the first in time. At most a quarter of the
+/// archive lies between two of them. `taken` holds the backups' times, ascending.
 pub(crate) fn bases(taken: &[Timestamp], kept: &ArchiveKept) -> Vec<bool> {
     let mut needed = vec![false; taken.len()];
     let Some(newest) = taken.last() else { return needed };
@@ -306,7 +308,7 @@ mod tests {
                 there.push(Timestamp(now));
                 let since = Timestamp(now - hours * HOUR);
                 let whole = Window { earliest: there[0], latest: Timestamp(now) };
-                // Of all others retention keeps none.
+                // Retention keeps none of the others.
                 let mut needed = bases(&there, &ArchiveKept::new("c", since, &[whole])).into_iter();
                 let oldest = there[0];
                 there.retain(|_| needed.next().unwrap());
@@ -336,7 +338,7 @@ mod tests {
         }
     }
 
-    /// What can be restored with backups of these instants and an archive that is shipped up to another one. `gaps`: when each ended.
+    /// The restore windows of backups at `taken`, with an archive up to `shipped`. `gaps` holds the end of each gap.
     fn led_to(taken: &[Timestamp], gaps: &[i64], shipped: i64) -> Vec<Window> {
         let window = |at: &Timestamp| {
             let gap = gaps.iter().find(|gap| **gap > at.0);

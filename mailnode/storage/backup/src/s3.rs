@@ -1,4 +1,4 @@
-//! Object stores that speak S3: how they are reached.
+//! Builds the clients for an S3-compatible object store.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -18,16 +18,16 @@ use crate::{
     transport::{Moved, Transport},
 };
 
-/// What most stores other than AWS take.
+/// Most stores other than AWS accept this region.
 const DEFAULT_REGION: &str = "us-east-1";
-/// Waits between tries of a request.
+/// The delays between attempts of a request.
 const BACKOFF: BackoffConfig = BackoffConfig {
     init_backoff: Duration::from_millis(100),
     max_backoff: Duration::from_secs(15),
     base: 2.0,
 };
 const RETRIES: usize = 20;
-/// A request is tried again with the signature that it has, which is good for 15 minutes from its first try on.
+/// A retry reuses the request's signature, which is valid for 15 minutes from the first attempt.
 const SAME_SIGNATURE: Duration = Duration::from_secs(4 * 60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -39,7 +39,7 @@ pub(crate) fn connect(s3: &S3, limits: &Limits, moved: &Moved) -> Result<Bucket,
         return Err(bad("no bucket is configured; specify the bucket for backups".to_owned()));
     }
     let transport =
-        Transport { client: client(s3, limits)?, patience: limits.request_timeout, moved: moved.clone() };
+        Transport { client: client(s3, limits)?, idle_timeout: limits.request_timeout, moved: moved.clone() };
     build(s3, limits, transport)
 }
 
@@ -47,7 +47,7 @@ fn bad(reason: String) -> RepositoryError {
     RepositoryError::BadConfiguration(reason)
 }
 
-/// The region that is asked for.
+/// The configured region, or the default.
 pub(crate) fn region(s3: &S3) -> &str {
     if s3.region.is_empty() { DEFAULT_REGION } else { &s3.region }
 }
@@ -66,9 +66,9 @@ fn client(s3: &S3, limits: &Limits) -> Result<reqwest::Client, RepositoryError> 
         }
         builder = builder.tls_certs_only(certificates);
     }
-    builder
-        .build()
-        .map_err(|error| bad(format!("the object store cannot be used: {}", crate::objects::told(&error))))
+    builder.build().map_err(|error| {
+        bad(format!("the object store cannot be used: {}", crate::objects::describe(&error)))
+    })
 }
 
 fn build(s3: &S3, limits: &Limits, http: impl HttpConnector) -> Result<Bucket, RepositoryError> {
@@ -83,15 +83,16 @@ fn build(s3: &S3, limits: &Limits, http: impl HttpConnector) -> Result<Bucket, R
         .with_region(region(s3))
         .with_virtual_hosted_style_request(is_virtual);
     let builder = credentials::configure(builder, s3, limits.temporary_credentials.as_ref())?;
-    let unusable = |error| bad(format!("the object store cannot be used: {}", crate::objects::told(&error)));
+    let unusable =
+        |error| bad(format!("the object store cannot be used: {}", crate::objects::describe(&error)));
     let full = builder.clone().with_checksum_algorithm(Checksum::SHA256).build().map_err(unusable)?;
     let basic = builder.with_credentials(full.credentials().clone()).with_disable_bulk_delete(true);
     Ok(Bucket::new(full, basic.build().map_err(unusable)?))
 }
 
-/// The endpoint, and whether it is the bucket's own: then the bucket stands in it, as it may already, for `object_store` takes it as it is. It cannot
-/// stand before an address, nor, with dots in it, before a name that a certificate is for; there it goes into the path, as with AWS's
-/// own programs.
+/// Returns the endpoint, and whether it is virtual-hosted. If so, it includes the bucket, which the configured one may
+/// do already, because `object_store` uses it unchanged. A bucket cannot prefix an IP address, nor a TLS host name if
+/// it contains dots. In those cases it goes into the path, as in the AWS tools.
 fn endpoint(s3: &S3) -> (String, bool) {
     let endpoint = s3.endpoint.trim_end_matches('/');
     let Some((scheme, host)) = endpoint.split_once("://") else { return (endpoint.to_owned(), false) };
@@ -119,18 +120,18 @@ mod tests {
 
     use super::*;
 
-    /// Answers every request with nothing, and remembers where it went.
+    /// Records the URL of every request, and returns an empty response.
     #[derive(Debug, Clone, Default)]
-    struct Seen(Arc<Mutex<Vec<String>>>);
+    struct RecordingClient(Arc<Mutex<Vec<String>>>);
 
-    impl HttpConnector for Seen {
+    impl HttpConnector for RecordingClient {
         fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
             Ok(HttpClient::new(self.clone()))
         }
     }
 
     #[async_trait::async_trait]
-    impl HttpService for Seen {
+    impl HttpService for RecordingClient {
         async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
             self.0.lock().push(request.uri().to_string());
             Ok(HttpResponse::new(bytes::Bytes::new().into()))
@@ -163,7 +164,7 @@ mod tests {
                 force_path_style,
                 ca_pem: None,
             };
-            let seen = Seen::default();
+            let seen = RecordingClient::default();
             let store = build(&s3, &Limits::default(), seen.clone()).unwrap();
             let _ = store.full.get(&"a/b".into()).await;
             assert_eq!(*seen.0.lock(), [expected]);

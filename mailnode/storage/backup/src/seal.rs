@@ -1,8 +1,8 @@
-//! Sealing: AES-256-GCM with keys derived from the repository's master key, and what stands inside a seal.
+//! Sealing: AES-256-GCM encryption with keys derived from the repository's master key.
 //!
-//! Every pack and every other object has a key of its own, derived from its random name, so that an object cannot pass for
-//! another and nonces within a pack can be counted. Inside a seal stands the envelope: kind, whether it is compressed,
-//! length and keyed hash of the plain bytes, then the bytes.
+//! Every pack and every other object has its own key, derived from its random name, so that no object can pass for
+//! another and the nonces within a pack can be counters. The encrypted data is an envelope: the kind, a compression
+//! flag, the length and keyed hash of the plaintext, and then the content.
 
 use std::{cell::RefCell, io};
 
@@ -18,7 +18,7 @@ use crate::{
 pub(crate) const TAG_LEN: usize = 16;
 /// Bytes of an envelope in front of the content.
 const ENVELOPE_LEN: usize = 38;
-/// Longest plain content of a blob or object, in bytes: above what the store keeps as one body.
+/// Longest plaintext of a blob or object, in bytes. It exceeds the largest body in the store.
 pub(crate) const MAX_PLAIN: usize = 128 << 20;
 /// Shorter content is not worth compressing.
 const MIN_COMPRESSED: usize = 64;
@@ -56,7 +56,8 @@ impl Kind {
         if self as u8 >= Self::Pin as u8 { BASE_FORMAT } else { FORMAT }
     }
 
-    /// Whether its pack has a copy right behind it. Little of a backup is state, and many messages are lost with a part of it.
+    /// Whether a blob is followed by a redundant copy. State is a small part of a backup, and losing some loses many
+    /// messages.
     pub(crate) fn has_copy(self) -> bool {
         matches!(self, Self::Chunk | Self::Run | Self::Root)
     }
@@ -83,12 +84,12 @@ impl Keys {
         }
     }
 
-    /// Of plain bytes.
+    /// The keyed hash of plaintext.
     pub(crate) fn hash(&self, bytes: &[u8]) -> Hash {
         *blake3::keyed_hash(&self.hash, bytes).as_bytes()
     }
 
-    /// Decides where state is cut: uniform over all values.
+    /// A uniformly distributed hash of a state key, which determines chunk boundaries.
     pub(crate) fn cut(&self, key: &[u8]) -> u32 {
         let hash = blake3::keyed_hash(&self.cut, key);
         u32::from_le_bytes(hash.as_bytes()[..4].try_into().expect("a hash has 32 bytes"))
@@ -102,7 +103,7 @@ impl Keys {
         Sealer::new(blake3::keyed_hash(&self.objects, name.as_bytes()).as_bytes())
     }
 
-    /// An object that is sealed as a whole.
+    /// Encrypts a whole object.
     pub(crate) fn seal_object(&self, name: &str, kind: Kind, plain: &[u8]) -> Vec<u8> {
         let nonce: [u8; 12] = rand::random();
         let mut out = Vec::with_capacity(OBJECT_HEADER + ENVELOPE_LEN + plain.len() / 2);
@@ -115,7 +116,7 @@ impl Keys {
         out
     }
 
-    /// What [`Keys::seal_object`] sealed under this name.
+    /// The inverse of [`Keys::seal_object`].
     pub(crate) fn open_object(
         &self,
         name: &str,
@@ -161,7 +162,7 @@ impl Sealer {
         buffer.extend_from_slice(tag.as_ref());
     }
 
-    /// Opens in place; none when the seal is broken.
+    /// Decrypts in place; `None` if authentication fails.
     pub(crate) fn open<'a>(&self, nonce: [u8; 12], aad: &[u8], sealed: &'a mut [u8]) -> Option<&'a [u8]> {
         let nonce = Nonce::assume_unique_for_key(nonce);
         self.0.open_in_place(nonce, Aad::from(aad), sealed).ok().map(|plain| &*plain)
@@ -184,10 +185,9 @@ fn check_format_up_to(object: &str, found: u8, known: u8) -> Result<(), Reposito
     }
 }
 
-/// A compressor to be used again and again.
+/// A reusable compression context.
 pub(crate) type Compressor = zstd::bulk::Compressor<'static>;
 
-/// A fresh one.
 pub(crate) fn compressor() -> Option<Compressor> {
     Compressor::new(ZSTD_LEVEL).ok()
 }
@@ -217,7 +217,7 @@ pub(crate) fn wrap(
 
 fn decompress(content: &[u8], len: usize) -> io::Result<Vec<u8>> {
     thread_local! {
-        /// To be used again: making one takes as long as a short message.
+        /// Reused, because creating one takes as long as decompressing a short message.
         static DECOMPRESSOR: RefCell<zstd::bulk::Decompressor<'static>> = RefCell::default();
     }
     DECOMPRESSOR.with_borrow_mut(|decompressor| decompressor.decompress(content, len))
@@ -277,7 +277,7 @@ mod tests {
         fn any_bytes_are_an_error_and_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let keys = Keys::new(&[7; 32]);
             prop_assert!(keys.open_object("x", Kind::Manifest, &bytes).is_err());
-            // Authentic, and nonsense all the same.
+            // Authenticated content can still be malformed.
             for kind in [Kind::Chunk, Kind::Body, Kind::Manifest] {
                 let _ = unwrap(kind, &bytes);
             }

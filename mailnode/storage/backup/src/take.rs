@@ -33,13 +33,13 @@ use crate::{
     take_remote::{self, GroupBase, RemoteBody},
 };
 
-/// Packs that are in memory, of 16 MiB and some more: one of state and one of bodies are filled, and another one is uploaded.
+/// Packs in memory, of slightly over 16 MiB each: one being filled with state, one with bodies, and one being uploaded.
 const PACKS: usize = 3;
 
-/// So much is compressed at once while the rate of a backup is limited.
+/// Bytes that are compressed between two checks of the rate limit.
 const PACE_BYTES: usize = 128 << 10;
-/// Works for so long before it looks whether others come first.
-const STRETCH: Duration = Duration::from_millis(1);
+/// How often a backup checks for more urgent work.
+const YIELD_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Bytes of remote bodies that one backup of a group downloads only to check them against a new hash.
 const RECHECKED_BYTES: u64 = 16 << 30;
@@ -53,15 +53,15 @@ const REREAD_DELAY: Duration = Duration::from_secs(5);
 pub struct Source<'a> {
     /// The node's store.
     pub store: &'a Store,
-    /// Which group.
+    /// The group's number.
     pub group: u32,
-    /// Of the cluster. Body ids are told apart by it: never the same for another cluster.
+    /// The UID of the cluster, which scopes body ids. No two clusters may share one.
     pub cluster_uid: &'a str,
-    /// The Raft log index in a position of the store; none when it is not understood.
+    /// Extracts the Raft log index from a position of the store; `None` if it cannot be decoded.
     pub log_index: fn(&[u8]) -> Option<u64>,
 }
 
-/// How far the backup of a group is.
+/// The progress of a group's backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Bodies that are in it so far; a long message consists of several.
@@ -70,7 +70,7 @@ pub struct Progress {
     pub bytes: u64,
     /// Bytes that were uploaded for it.
     pub uploaded_bytes: u64,
-    /// What `bytes` will be in the end; 0 as long as that is not known.
+    /// The final value of `bytes`; 0 while that is unknown.
     pub total_bytes: u64,
 }
 
@@ -79,13 +79,13 @@ struct Shared<P> {
     bytes: AtomicU64,
     uploaded_bytes: AtomicU64,
     total_bytes: AtomicU64,
-    tell: P,
+    report: P,
 }
 
 impl<P: Fn(Progress)> Shared<P> {
-    fn tell(&self) {
+    fn report(&self) {
         let get = |number: &AtomicU64| number.load(Ordering::Relaxed);
-        (self.tell)(Progress {
+        (self.report)(Progress {
             messages: get(&self.messages),
             bytes: get(&self.bytes),
             uploaded_bytes: get(&self.uploaded_bytes),
@@ -94,9 +94,9 @@ impl<P: Fn(Progress)> Shared<P> {
     }
 }
 
-/// Backs up a group as it is now, at one position of its log. Whoever asks for it holds a [`Lease`](crate::Lease) until the
-/// backup is finished. Nothing is in the repository that counts until [`Repository::finish`]; dropped or failed, it leaves
-/// packs whose bodies the next one need not upload again, and that a prune removes once they are old.
+/// Backs up a group's current state, at one position of its log. The caller must hold a [`Lease`](crate::Lease) until
+/// the backup is finished. The backup does not exist before [`Repository::finish`]. A cancelled or failed call leaves
+/// packs, which the next backup can reuse, and which a prune deletes after the grace period.
 ///
 /// # Errors
 /// See [`RepositoryError`]: the repository's, the store's, [`RepositoryError::Cancelled`] and
@@ -136,14 +136,14 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
     source: Source<'_>,
     parent: Option<&GroupManifest>,
     mounted: Option<BaseReader>,
-    tell: P,
+    report: P,
 ) -> Result<GroupManifest, RepositoryError> {
     let shared = Arc::new(Shared {
         messages: AtomicU64::new(0),
         bytes: AtomicU64::new(0),
         uploaded_bytes: AtomicU64::new(0),
         total_bytes: AtomicU64::new(0),
-        tell,
+        report,
     });
     let (packs, mut finished) = mpsc::channel::<(PackId, Bytes)>(PACKS);
     let (give_back, buffers) = mpsc::channel::<Vec<u8>>(PACKS);
@@ -201,33 +201,33 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
     while let Some((id, bytes)) = finished.recv().await {
         let len = bytes.len() as u64;
         repository.0.objects.put(&id.object(), bytes.clone()).await?;
-        // Nobody waits for it any more when this was the last one.
+        // After the last pack, the receiver may be gone.
         let _ = give_back.try_send(buffer_of(bytes));
         shared.uploaded_bytes.fetch_add(len, Ordering::Relaxed);
-        shared.tell();
+        shared.report();
     }
     let mut manifest = work.await?;
     manifest.uploaded_bytes = shared.uploaded_bytes.load(Ordering::Relaxed);
     Ok(manifest)
 }
 
-/// What the thread that reads the store has of the world around it.
+/// Connects the thread that reads the store to the async runtime and the repository.
 struct Io {
     repository: Repository,
     runtime: Handle,
     packs: mpsc::Sender<(PackId, Bytes)>,
-    /// Of packs that are uploaded.
+    /// The buffers of uploaded packs, for reuse.
     buffers: mpsc::Receiver<Vec<u8>>,
-    /// Bytes that were compressed since the limit of the rate was last asked.
+    /// Bytes compressed since the last check of the rate limit.
     unpaced: usize,
-    /// When it last looked whether others come first, and the processor time that it had taken by then.
+    /// When the thread last checked for more urgent work, and its CPU time then.
     looked: (Instant, Duration),
-    /// For how long it has given way to others.
+    /// The total time for which it has yielded to more urgent work.
     gave_way: Duration,
 }
 
 impl Io {
-    /// Waits for something, as long as anybody wants the backup.
+    /// Blocks on a future, unless the backup is cancelled.
     fn wait<T>(&self, work: impl Future<Output = Result<T, RepositoryError>>) -> Result<T, RepositoryError> {
         self.runtime.block_on(async {
             tokio::select! {
@@ -237,7 +237,7 @@ impl Io {
         })
     }
 
-    /// Has others, who are not idle, get something of the repository.
+    /// Runs a repository call on the runtime's threads, which have normal priority.
     fn ask<T: Send + 'static, F: Future<Output = Result<T, RepositoryError>> + Send + 'static>(
         &self,
         work: impl FnOnce(Repository) -> F,
@@ -272,16 +272,16 @@ impl Io {
         &self.repository.0.keys
     }
 
-    /// Waits until there is room for another pack.
+    /// Waits for a free buffer, and starts a pack in it.
     fn new_pack(&mut self) -> Result<PackWriter, RepositoryError> {
-        // None are given back any more when the backup was given up.
+        // The channel closes when the backup is cancelled.
         let buffer = self.buffers.blocking_recv().ok_or(RepositoryError::Cancelled)?;
         Ok(PackWriter::filling(buffer, self.keys()))
     }
 
-    /// To be called between any two steps: others may come first.
-    fn make_way(&mut self) -> Result<(), RepositoryError> {
-        if self.looked.0.elapsed() < STRETCH {
+    /// Yields to more urgent work. Call it between any two steps.
+    fn yield_if_busy(&mut self) -> Result<(), RepositoryError> {
+        if self.looked.0.elapsed() < YIELD_INTERVAL {
             return Ok(());
         }
         let now = processor_time();
@@ -294,7 +294,7 @@ impl Io {
         Ok(())
     }
 
-    /// To be called before so many bytes are compressed, for the limit of the rate.
+    /// Applies the rate limit. Call it before compressing `bytes`.
     fn pace(&mut self, bytes: usize) -> Result<(), RepositoryError> {
         self.unpaced += bytes;
         if self.unpaced < PACE_BYTES {
@@ -311,7 +311,7 @@ impl Io {
     }
 }
 
-/// Fills packs of one sort and hands them on.
+/// Fills packs of one kind and queues them for upload.
 #[derive(Default)]
 struct Packer {
     open: Option<PackWriter>,
@@ -340,7 +340,7 @@ impl Packer {
         let Some(writer) = self.open.take() else { return Ok(()) };
         let (id, bytes) = writer.finish();
         self.sizes.insert(id, bytes.len() as u64);
-        // Nobody receives any more when the backup was given up.
+        // The channel closes when the backup is cancelled.
         io.packs.blocking_send((id, bytes)).map_err(|_| RepositoryError::Cancelled)
     }
 }
@@ -361,15 +361,16 @@ struct Taker<'a, P> {
     omitted: u32,
     /// The lengths of the base's packs with unreadable bodies.
     damaged_packs: HashMap<PackId, u64>,
-    /// No backup of the group was given as its parent, not even one that is of no use.
+    /// No parent was given for the group, not even an unusable one.
     is_first: bool,
     shared: &'a Shared<P>,
-    /// State, runs and roots: what is read first when the backup is.
+    /// State, runs and roots, which a restore reads first.
     state: Packer,
     bodies: Packer,
     table: PackTable,
     known: KnownBodies,
-    /// What unfinished backups left, for a first one also what others hold; none before the first body is stored.
+    /// The packs that unfinished backups left and, for a first backup, all others. `None` until the first body is
+    /// stored.
     left: Option<Arc<Leftovers>>,
     root: GroupRoot,
     counts: Counts,
@@ -426,7 +427,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
     fn take_state(&mut self) -> Result<(), RepositoryError> {
         let (mut chunk, mut first_key, mut messages, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
         while let Some(pair) = self.reader.next_pair()? {
-            self.io.make_way()?;
+            self.io.yield_if_busy()?;
             if chunks::is_cut(self.io.keys(), chunk.len(), &pair.key, &pair.value) {
                 self.add_chunk(mem::take(&mut first_key), &chunk, messages)?;
                 chunk.clear();
@@ -454,7 +455,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
     fn take_derived(&mut self) -> Result<(), RepositoryError> {
         let (mut chunk, mut first_key) = (Vec::new(), Vec::new());
         while let Some((key, value)) = self.reader.next_derived()? {
-            self.io.make_way()?;
+            self.io.yield_if_busy()?;
             if chunks::is_cut(self.io.keys(), chunk.len(), &key, &value) {
                 self.add_chunk(mem::take(&mut first_key), &chunk, 0)?;
                 chunk.clear();
@@ -468,7 +469,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
     }
 
     fn add_chunk(&mut self, first_key: Vec<u8>, chunk: &[u8], messages: u32) -> Result<(), RepositoryError> {
-        self.check_wanted()?;
+        self.check_cancelled()?;
         self.counts.messages += u64::from(messages);
         let hash = self.io.keys().hash(chunk);
         let blob = match self.parent.as_ref().and_then(|parent| parent.chunk(&hash)) {
@@ -486,7 +487,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
     fn take_bodies(&mut self) -> Result<(), RepositoryError> {
         let mut range = Vec::<StoredBody>::new();
         while let Some(body) = self.reader.next_body()? {
-            self.io.make_way()?;
+            self.io.yield_if_busy()?;
             if range.first().is_some_and(|first| first.id.0 / RUN_BODIES != body.id.0 / RUN_BODIES) {
                 self.add_run(&range)?;
                 range.clear();
@@ -501,7 +502,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
 
     /// The bodies of one range of ids, of which there is at least one.
     fn add_run(&mut self, bodies: &[StoredBody]) -> Result<(), RepositoryError> {
-        self.check_wanted()?;
+        self.check_cancelled()?;
         let range = bodies[0].id.0 / RUN_BODIES;
         let ids = hash_of_ids(bodies.iter().map(|body| (body.id.0, body.len, body.hash())));
         let is_identified = bodies.iter().all(|body| body.hash().is_some() || body.is_remote());
@@ -520,7 +521,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         Ok(())
     }
 
-    /// The parent's run, when it is of the same bodies and all that it refers to may be used again.
+    /// Reuses the parent's run, if it lists the same bodies and all of its packs are usable.
     fn share_run(&mut self, range: u64, ids: &Hash) -> Option<RunEntry> {
         let parent = self.parent.as_ref()?;
         let run = parent.run(range).filter(|run| run.ids == *ids && parent.may_share(run))?;
@@ -590,7 +591,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         let mut read = self.reader.read(body);
         if read.is_err() && self.omitted == 0 {
             std::thread::sleep(REREAD_DELAY);
-            self.check_wanted()?;
+            self.check_cancelled()?;
             read = self.reader.read(body);
         }
         match read {
@@ -608,14 +609,14 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
     }
 
     /// The parent's body of the same id and length, if its pack may be used again.
-    fn namesake(&self, before: Option<&BodyRun>, body: &StoredBody) -> Option<Stored> {
+    fn parent_body(&self, before: Option<&BodyRun>, body: &StoredBody) -> Option<Stored> {
         let known = before?.find(body.id.0).filter(|known| known.len == body.len)?;
         Some((self.parent.as_ref()?.usable(before?.blob(known)?)?, known.checked))
     }
 
     /// The parent's copy of a body, if the body need not be read.
     fn known_body(&self, before: Option<&BodyRun>, body: &StoredBody) -> Option<Stored> {
-        self.namesake(before, body).filter(|(_, checked)| match checked {
+        self.parent_body(before, body).filter(|(_, checked)| match checked {
             Some(_) => *checked == body.hash(),
             // It stays unchecked, and a verification reads it.
             None => body.is_remote() && (body.hash().is_none() || self.rechecked_bytes >= RECHECKED_BYTES),
@@ -629,10 +630,10 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         body: &StoredBody,
         bytes: &[u8],
     ) -> Result<BlobRef, RepositoryError> {
-        self.check_wanted()?;
-        self.io.make_way()?;
+        self.check_cancelled()?;
+        self.io.yield_if_busy()?;
         let hash = self.io.keys().hash(bytes);
-        match self.namesake(before, body) {
+        match self.parent_body(before, body) {
             Some((blob, _)) if blob.hash == hash => Ok(blob),
             _ => self.store_body(hash, bytes),
         }
@@ -646,7 +647,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         bodies: &[StoredBody],
     ) -> Result<Option<Stored>, RepositoryError> {
         let (body, id) = (&bodies[0], bodies[0].id);
-        if self.namesake(before, body).is_some() {
+        if self.parent_body(before, body).is_some() {
             self.rechecked_bytes += u64::from(body.len);
         }
         if !self.fetched.contains_key(&id) {
@@ -698,7 +699,8 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
                 return Ok(blob);
             }
         }
-        // Not sooner: what one that was not finished has uploaded costs little, and the next one must get further.
+        // Throttle only after deduplication: bodies that an unfinished backup uploaded cost little, and this one must
+        // get further.
         self.io.pace(bytes.len())?;
         let blob = self.bodies.add(&mut self.io, Kind::Body, hash, bytes)?;
         self.known.remember(blob);
@@ -738,10 +740,10 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
     fn advance(&self, bodies: u64, bytes: u64) {
         self.shared.messages.fetch_add(bodies, Ordering::Relaxed);
         self.shared.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.shared.tell();
+        self.shared.report();
     }
 
-    fn check_wanted(&self) -> Result<(), RepositoryError> {
+    fn check_cancelled(&self) -> Result<(), RepositoryError> {
         if self.io.packs.is_closed() { Err(RepositoryError::Cancelled) } else { Ok(()) }
     }
 }

@@ -131,7 +131,8 @@ impl Repository {
     }
 
     /// Checks that a new backup's packs exist. Those of the cluster's bases are exempt: no replica may be able to
-    /// replace them, and their loss must not stop the backups of all other mail. [`Repository::check_bodies`] reports it.
+    /// replace them, and their loss must not stop the backups of all other mail. [`Repository::check_bodies`] reports
+    /// it.
     pub(crate) async fn check_packs(&self, manifest: &Manifest) -> Result<(), RepositoryError> {
         let wanted: HashSet<PackId> = manifest.packs().map(|used| used.pack).collect();
         let sizes = self.pack_sizes(|pack| wanted.contains(&pack)).await?;

@@ -1,5 +1,5 @@
-//! HTTP to an object store that gives up when nothing moves, and not when it takes long: where several mailnodes share a line
-//! of 1 Mbit/s, a part of an object is on its way for many minutes.
+//! An HTTP transport that times out on inactivity instead of total duration. If several mailnodes share a link of 1
+//! Mbit/s, one part of an object takes many minutes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,16 +17,16 @@ use object_store::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::objects::told;
+use crate::objects::describe;
 
-/// Handed to a connection at a time: when it asks for the next, it has got rid of the one before.
+/// Bytes passed to a connection at a time. Its request for the next piece shows that it has sent the previous one.
 const PIECE_BYTES: usize = 64 << 10;
-/// How rustls begins to say why it does not trust the other side.
+/// The start of rustls's error message for an untrusted certificate.
 const BAD_CERTIFICATE: &str = "invalid peer certificate";
-/// Names the region of a bucket in the answer to those who look for it in another.
+/// The response header that names a bucket's region after a request to the wrong one.
 const REGION_HEADER: &str = "x-amz-bucket-region";
 
-/// When something was sent or received last.
+/// When data was last sent or received.
 #[derive(Debug, Clone)]
 pub(crate) struct Moved(Arc<Mutex<Instant>>);
 
@@ -44,7 +44,7 @@ impl Moved {
     }
 }
 
-/// Why there is no answer.
+/// Why a request got no usable response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransportError {
     #[error("nothing was sent or received for {} s", .0.as_secs())]
@@ -69,13 +69,13 @@ impl From<TransportError> for HttpError {
     }
 }
 
-/// Sends requests.
+/// The HTTP client for `object_store`.
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
     pub(crate) client: reqwest::Client,
-    /// For how long nothing may move.
-    pub(crate) patience: Duration,
-    /// Of all requests.
+    /// The inactivity timeout.
+    pub(crate) idle_timeout: Duration,
+    /// The last activity of any request.
     pub(crate) moved: Moved,
 }
 
@@ -103,12 +103,12 @@ impl HttpService for Transport {
         let answer = self.client.execute(request.try_into().map_err(classify)?);
         tokio::pin!(answer);
         let response: Response<reqwest::Body> = loop {
-            let until = own.at() + self.patience;
+            let until = own.at() + self.idle_timeout;
             tokio::select! {
                 answer = &mut answer => break answer.map_err(classify)?.into(),
                 () = tokio::time::sleep_until(until) => {
-                    if own.at() + self.patience <= Instant::now() {
-                        return Err(TransportError::Stalled(self.patience).into());
+                    if own.at() + self.idle_timeout <= Instant::now() {
+                        return Err(TransportError::Stalled(self.idle_timeout).into());
                     }
                 }
             }
@@ -124,35 +124,35 @@ impl HttpService for Transport {
         if response.status() == StatusCode::NOT_IMPLEMENTED {
             return Err(TransportError::NotImplemented.into());
         }
-        let patience = self.patience;
-        Ok(response.map(|body| HttpResponseBody::new(StreamBody::new(received(body, patience, all)))))
+        let idle_timeout = self.idle_timeout;
+        Ok(response.map(|body| HttpResponseBody::new(StreamBody::new(received(body, idle_timeout, all)))))
     }
 }
 
 fn received(
     body: reqwest::Body,
-    patience: Duration,
+    idle_timeout: Duration,
     moved: Moved,
 ) -> impl Stream<Item = Result<Frame<Bytes>, HttpError>> {
     stream::try_unfold((body, moved), move |(mut body, moved)| async move {
-        let Ok(frame) = timeout(patience, body.frame()).await else {
-            return Err(TransportError::Stalled(patience).into());
+        let Ok(frame) = timeout(idle_timeout, body.frame()).await else {
+            return Err(TransportError::Stalled(idle_timeout).into());
         };
         moved.mark();
         Ok(frame.transpose().map_err(classify)?.map(|frame| (frame, (body, moved))))
     })
 }
 
-/// What is sent, in pieces.
+/// Splits a request body into pieces, so that its progress can be observed.
 pub(crate) fn payload(bytes: &Bytes) -> PutPayload {
     let piece = |start: usize| bytes.slice(start..bytes.len().min(start + PIECE_BYTES));
     (0..bytes.len()).step_by(PIECE_BYTES).map(piece).collect()
 }
 
-/// The kind decides whether a request is tried again: one that was cut off is when it does no harm.
+/// The kind decides whether a request is retried. An interrupted one is retried only if it is idempotent.
 fn classify(error: reqwest::Error) -> HttpError {
     let error = error.without_url();
-    let text = told(&error);
+    let text = describe(&error);
     if text.contains(BAD_CERTIFICATE) {
         return TransportError::Untrusted(text).into();
     }

@@ -1,25 +1,26 @@
-//! What a repository is lost without, kept twice: `repository.json` and the slots of keys, a few hundred bytes each.
+//! Stores two copies of the objects that a repository cannot be opened without: `repository.json` and the key slots, of
+//! a few hundred bytes each.
 //!
-//! They are JSON with a checksum. The copy has the same content and lies below `copies/`; it is read when the original is not
-//! whole. Those of earlier versions have no checksum, and no copy before the next backup or verification.
+//! They are JSON with a checksum. The copy is below `copies/`, and is read if the original is damaged. Objects from
+//! earlier versions have no checksum, and no copy until the next backup or verification.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{RepositoryError, objects::Objects, seal::check_format};
 
-/// Where copies lie.
+/// The prefix of the copies.
 pub(crate) const COPIES: &str = "copies/";
 
 /// An object that is kept twice.
 pub(crate) trait Twice: Clone + PartialEq + Serialize + DeserializeOwned {
-    /// What it is, for people.
+    /// The object's kind, for error messages.
     const WHAT: &'static str;
 
-    /// Of all other fields.
+    /// The checksum of all other fields.
     fn checksum(&mut self) -> &mut Option<String>;
 }
 
-/// Whether an object tells that it is whole, or only looks so.
+/// A decoded object. `is_sure` is set if a checksum proves it intact.
 struct Read<T> {
     value: T,
     is_sure: bool,
@@ -54,14 +55,14 @@ fn checked<T: Twice>(object: &str, bytes: &[u8]) -> Result<Read<T>, RepositoryEr
     let bad = |_| RepositoryError::damaged(object, format!("it is not a valid {}", T::WHAT));
     check_format(object, serde_json::from_slice::<Format>(bytes).map_err(bad)?.format)?;
     let mut value: T = serde_json::from_slice(bytes).map_err(bad)?;
-    let told = value.checksum().take();
-    if told.as_ref().is_some_and(|told| *told != sum(&value)) {
+    let recorded = value.checksum().take();
+    if recorded.as_ref().is_some_and(|recorded| *recorded != sum(&value)) {
         return Err(RepositoryError::damaged(object, "its checksum is wrong"));
     }
-    Ok(Read { value, is_sure: told.is_some() })
+    Ok(Read { value, is_sure: recorded.is_some() })
 }
 
-/// What lies under a name; the inner error is damage.
+/// Reads and checks an object. The inner error is damage.
 async fn found<T: Twice>(
     objects: &Objects,
     name: &str,
@@ -72,7 +73,7 @@ async fn found<T: Twice>(
     }
 }
 
-/// The original, or the copy where that is damaged or missing.
+/// Reads the original, or the copy if the original is damaged or missing.
 pub(crate) async fn read<T: Twice>(objects: &Objects, name: &str) -> Result<T, RepositoryError> {
     let original = found::<T>(objects, name).await?;
     if let Ok(Read { value, is_sure: true }) = original {
@@ -88,8 +89,8 @@ pub(crate) async fn read<T: Twice>(objects: &Objects, name: &str) -> Result<T, R
     }
 }
 
-/// Writes anew the one of both that is not whole, and a copy that is missing. Answers which object was damaged, and how.
-pub(crate) async fn mend<T: Twice>(
+/// Rewrites whichever of the two is damaged, and a missing copy. Returns the damaged object with a description.
+pub(crate) async fn repair<T: Twice>(
     objects: &Objects,
     name: &str,
 ) -> Result<Option<(String, String)>, RepositoryError> {
@@ -111,10 +112,10 @@ pub(crate) async fn mend<T: Twice>(
     };
     let written = objects.put(&bad, encode(&good).into()).await;
     if let Err(error) = &written {
-        // Whoever may only read learns what is wrong all the same.
+        // A caller with read-only access still gets the finding.
         tracing::warn!(object = bad, %error, "it could not be rewritten");
     }
-    let mended =
+    let outcome =
         if written.is_ok() { "it was rewritten from the other copy" } else { "the other copy is intact" };
-    Ok(what.map(|what| (bad, format!("{what}; {mended}"))))
+    Ok(what.map(|what| (bad, format!("{what}; {outcome}"))))
 }

@@ -1,4 +1,4 @@
-//! Verification: whether everything that backups refer to is there, and as it was written.
+//! Verifies that everything that backups refer to exists and is intact.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -33,49 +33,49 @@ pub enum Which {
 /// How much is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Depth {
-    /// Manifests, roots, state and tables of bodies; packs of bodies are only looked up.
+    /// Manifests, roots, state and tables of bodies. Packs of bodies are checked only for their existence and length.
     Structure,
-    /// And so many percent of all packs, chosen at random, in full.
+    /// The structure, and a random sample of the packs in full.
     Sample {
-        /// 0 to 100.
+        /// The share of the packs, from 0 to 100.
         percent: u8,
     },
-    /// And every byte of every pack and of the archive.
+    /// The structure, and every byte of every pack and of the archive.
     Full,
 }
 
-/// How far a verification is.
+/// The progress of a verification.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct VerifyProgress {
     /// Packs and runs that were read in full.
     pub objects: u64,
-    /// How many there will be.
+    /// The final value of `objects`.
     pub total_objects: u64,
-    /// Bytes of them.
+    /// Bytes of the objects that were read.
     pub bytes: u64,
-    /// How many there will be.
+    /// The final value of `bytes`.
     pub total_bytes: u64,
 }
 
-/// A bad object, and what it means.
+/// A damaged or missing object, and its impact.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Damage {
     /// The object's name, below the prefix.
     pub object: String,
     /// What is wrong with it.
     pub what: String,
-    /// Whom it touches; nobody when no backup relies upon it.
+    /// The affected backups; empty if none depends on it.
     pub touches: Vec<Touched>,
 }
 
-/// What a bad object means for a backup.
+/// The impact of a damaged object on one backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Touched {
-    /// Which backup.
+    /// The affected backup.
     pub backup: BackupId,
-    /// Which group.
+    /// The affected group.
     pub group: u32,
-    /// Messages, bodies of messages, or parts of long ones that cannot be restored for it.
+    /// Messages, bodies or parts of large messages that cannot be restored as a result.
     pub messages: u64,
 }
 
@@ -90,7 +90,7 @@ pub struct Findings {
     pub read_objects: u64,
     /// Bytes of these.
     pub read_bytes: u64,
-    /// Bad objects, by name.
+    /// Damaged and missing objects, by name.
     pub damage: Vec<Damage>,
 }
 
@@ -102,11 +102,11 @@ impl Findings {
 }
 
 impl Repository {
-    /// Verifies backups. Packs that turn out to be damaged are marked, so that the next backup stores anew what it needs of
-    /// them; what is kept twice is mended.
+    /// Verifies backups. Damaged packs are marked, so that the next backup uploads their live data again. The header
+    /// and the key slots are repaired from their copies.
     ///
     /// # Errors
-    /// What keeps the repository from being read at all; damage is no error but a finding.
+    /// When the repository cannot be read at all. Damage is a finding, not an error.
     pub async fn verify(
         &self,
         which: Which,
@@ -143,16 +143,16 @@ impl Repository {
                 Depth::Full if which == Which::All => self.archives().await?,
                 _ => Archives::new(),
             };
-            let told = Told::new(&progress, &chosen, &archives);
-            verifying.packs(chosen, &told).await?;
+            let reporter = Reporter::new(&progress, &chosen, &archives);
+            verifying.packs(chosen, &reporter).await?;
             for (cluster, group) in archives.keys() {
-                verifying.runs(self.runs_from(cluster, *group, 0).await?, &told).await?;
+                verifying.runs(self.runs_from(cluster, *group, 0).await?, &reporter).await?;
             }
             verifying.shipped(&manifests, &archives).await?;
             if which == Which::All {
                 verifying.gaps(&manifests).await?;
             }
-            for (object, what) in self.mend().await? {
+            for (object, what) in self.repair().await? {
                 verifying.bad.entry(object).or_default().whole = Some(what);
             }
             for manifest in &manifests {
@@ -163,7 +163,7 @@ impl Repository {
                 verifying.moved_mailboxes(manifest).await?;
             }
             verifying.mark().await?;
-            let now = told.now();
+            let now = reporter.now();
             Ok(Findings {
                 backups: manifests.len() as u64,
                 packs: packs.len() as u64,
@@ -202,19 +202,19 @@ impl Depth {
     }
 }
 
-struct Told<'a, P> {
-    tell: &'a P,
+struct Reporter<'a, P> {
+    report: &'a P,
     objects: AtomicU64,
     bytes: AtomicU64,
     total: (u64, u64),
 }
 
-impl<'a, P: Fn(VerifyProgress)> Told<'a, P> {
-    fn new(tell: &'a P, packs: &[(PackId, u64)], archives: &Archives) -> Self {
+impl<'a, P: Fn(VerifyProgress)> Reporter<'a, P> {
+    fn new(report: &'a P, packs: &[(PackId, u64)], archives: &Archives) -> Self {
         let packs = packs.iter().map(|(_, bytes)| (1, *bytes));
         let total =
             packs.chain(archives.values().copied()).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-        Self { tell, objects: AtomicU64::new(0), bytes: AtomicU64::new(0), total }
+        Self { report, objects: AtomicU64::new(0), bytes: AtomicU64::new(0), total }
     }
 
     fn now(&self) -> VerifyProgress {
@@ -226,11 +226,11 @@ impl<'a, P: Fn(VerifyProgress)> Told<'a, P> {
     fn add(&self, bytes: u64) {
         self.objects.fetch_add(1, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        (self.tell)(self.now());
+        (self.report)(self.now());
     }
 }
 
-/// A bad object: what is wrong by place in it (none: all of it), and what that means.
+/// A damaged object: the problem with all of it or with blobs by offset, and the impact.
 #[derive(Default)]
 struct Bad {
     whole: Option<String>,
@@ -250,7 +250,7 @@ struct Verifying<'a> {
 }
 
 impl Verifying<'_> {
-    /// The manifests, without what they say of packs, and the length of each pack that they refer to.
+    /// The manifests without their pack lists, and the length of each pack that they refer to.
     async fn manifests(
         &mut self,
         which: &Which,
@@ -292,7 +292,7 @@ impl Verifying<'_> {
     async fn packs<P: Fn(VerifyProgress)>(
         &mut self,
         packs: Vec<(PackId, u64)>,
-        told: &Told<'_, P>,
+        reporter: &Reporter<'_, P>,
     ) -> Result<(), RepositoryError> {
         let repository = self.repository;
         let read = |(pack, bytes): (PackId, u64)| async move {
@@ -311,7 +311,7 @@ impl Verifying<'_> {
         };
         let mut reads = stream::iter(packs).map(read).buffer_unordered(PACKS_AT_ONCE);
         while let Some((pack, bytes, checked)) = reads.try_next().await? {
-            told.add(bytes);
+            reporter.add(bytes);
             match checked {
                 Ok(checked) if checked.bad.is_empty() => {}
                 Ok(checked) => self.bad.entry(pack.object()).or_default().blobs.extend(checked.bad),
@@ -325,7 +325,7 @@ impl Verifying<'_> {
     async fn runs<P: Fn(VerifyProgress)>(
         &mut self,
         runs: Vec<RunInfo>,
-        told: &Told<'_, P>,
+        reporter: &Reporter<'_, P>,
     ) -> Result<(), RepositoryError> {
         let repository = self.repository;
         let read = |run: RunInfo| async move {
@@ -334,7 +334,7 @@ impl Verifying<'_> {
         };
         let mut reads = stream::iter(runs).map(read).buffer_unordered(PACKS_AT_ONCE);
         while let Some((run, read)) = reads.next().await {
-            told.add(run.bytes);
+            reporter.add(run.bytes);
             let read = read.and_then(|plain| {
                 crate::archive::commands(&run, &plain).try_for_each(|command| command.map(drop))
             });
@@ -349,7 +349,7 @@ impl Verifying<'_> {
         Ok(())
     }
 
-    /// What nodes told of the archives of clusters that have backups or runs.
+    /// Checks the progress reports of the clusters that have backups or runs.
     async fn shipped(&mut self, manifests: &[Manifest], archives: &Archives) -> Result<(), RepositoryError> {
         let archived = archives.keys().map(|(cluster, _)| cluster);
         let clusters: BTreeSet<&String> =
@@ -490,7 +490,7 @@ impl Verifying<'_> {
         })
     }
 
-    /// Whether a blob can be read; one in a pack that was read in full is known.
+    /// Checks that a blob can be read. One in a pack that was read in full is not read again.
     async fn check(&mut self, kind: Kind, blob: &BlobRef) -> Result<Result<(), String>, RepositoryError> {
         let bad = self.bad.get(&blob.pack.object());
         if let Some(what) = bad.and_then(|bad| bad.whole.as_ref()) {
@@ -503,7 +503,7 @@ impl Verifying<'_> {
         Ok(self.read(kind, blob).await?.map(drop))
     }
 
-    /// A blob, or its copy where it is damaged, which is noted.
+    /// Reads a blob. If it is damaged, records that and reads its copy.
     async fn read(&mut self, kind: Kind, blob: &BlobRef) -> Result<Result<Bytes, String>, RepositoryError> {
         let what = match self.read_at(kind, blob).await? {
             Err(what) if kind.has_copy() => what,
@@ -546,7 +546,7 @@ impl Verifying<'_> {
         *bad.touches.entry(touched.clone()).or_default() += messages;
     }
 
-    /// Marks bad packs that are there, and takes the mark off those that turned out to be good.
+    /// Marks the damaged packs that exist, and unmarks those that turned out to be intact.
     async fn mark(&self) -> Result<(), RepositoryError> {
         for pack in self.repository.damaged_packs().await? {
             if self.read.contains(&pack) && !self.bad.contains_key(&pack.object()) {

@@ -157,7 +157,8 @@ impl Examination {
         follower.advance(&cut, &[group], Reload::IfNeeded).await
     }
 
-    /// Checks that the backup holds these bodies, given by ascending id with their length and the hash that they must have.
+    /// Checks that the backup holds these bodies, given by ascending id with their length and the hash that they must
+    /// have.
     ///
     /// A body is read if its pack was written at `read_from` or later, or if the backup did not check it when it was
     /// written. For the others, the hash that was checked then and the length of the pack decide.

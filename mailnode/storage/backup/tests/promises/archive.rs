@@ -1,4 +1,4 @@
-//! Points in time.
+//! Point-in-time restores from the archive.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use quorumail_store::{ContentHash, Op, SharedBody, TAGGED_LEVEL, Timestamp, Uplo
 
 use crate::world::*;
 
-/// Ships what the node's log holds of a group after an index, in runs of so many entries.
+/// Ships a group's log after an index, in runs of `at_once` entries.
 pub async fn ship(
     repository: &Repository,
     node: &Node,
@@ -36,7 +36,7 @@ pub async fn ship(
     shipped
 }
 
-/// A node whose clock shows the wall's, as those of a cluster do.
+/// A node whose clock follows the wall clock, as in a real cluster.
 fn node_of_today() -> Node {
     let mut node = Node::with_mail();
     node.clock = now().0 + 60_000;
@@ -220,7 +220,7 @@ async fn an_archive_is_kept_for_as_long_as_is_asked_and_older_backups_are_single
     assert_eq!(repository.for_instant(UID, taken(&backups[2])).await.unwrap().id, backups[2].0.id);
     assert_loads(&repository, &backups[0].0, &backups[0].1).await;
 
-    // Retention alone would keep the last one, and take what leads on from the one before.
+    // Retention alone would keep only the last backup, and delete the archive that continues the previous one.
     let keep_one = Retention { last: 1, ..keep_all };
     let pruned = repository.prune(|_| true, &keep_one, &TimeZone::UTC, NO_GRACE, false).await.unwrap();
     assert_eq!(pruned.kept[0], (backups[2].0.id.clone(), vec![Reason::Archive]));
@@ -263,7 +263,7 @@ async fn the_backup_that_an_archive_leads_on_from_is_deleted_only_when_the_insta
     let name = |backup: usize| [backups[backup].0.id.to_string()];
     let error = repository.delete(&name(0), false, NO_GRACE, false).await.unwrap_err();
     assert_eq!(error.reason(), "NeededByArchive");
-    // The archive leads on from the one before it.
+    // The archive continues from the previous backup.
     repository.delete(&name(1), false, NO_GRACE, false).await.unwrap();
     assert_eq!(repository.window(UID).await.unwrap(), whole);
     let deleted = repository.delete(&name(0), true, NO_GRACE, false).await.unwrap();
@@ -334,7 +334,8 @@ async fn what_nodes_told_of_an_archive_stays_as_long_as_a_backup_of_their_cluste
     let (place, node) = (Place::new(), node_of_today());
     let repository = place.open().await;
     let manifest = node.back_up(&repository, None).await;
-    // Nothing is committed afterwards, so there are no runs: only this tells how far the archive reaches.
+    // Nothing is committed afterwards, so there are no runs: only the progress report shows how far the archive
+    // reaches.
     let through = Timestamp(node.clock + 60_000);
     let told = manifest.groups.iter().map(|group| Shipped {
         group: group.group,
@@ -346,7 +347,7 @@ async fn what_nodes_told_of_an_archive_stays_as_long_as_a_backup_of_their_cluste
     let keep_one = Retention { last: 1, ..Retention::default() };
     repository.prune(|_| false, &keep_one, &TimeZone::UTC, NO_GRACE, false).await.unwrap();
     assert_eq!(repository.window(UID).await.unwrap().last().map(|window| window.latest), Some(through));
-    // Nobody can restore anything of it any more.
+    // Nothing of that cluster can be restored any more.
     place.forget(&manifest.id);
     repository.prune(|_| false, &keep_one, &TimeZone::UTC, NO_GRACE, false).await.unwrap();
     assert_eq!(place.objects("archive").len(), 0);
@@ -382,7 +383,7 @@ async fn a_damaged_run_is_named_and_ends_its_group_alone() {
     assert_eq!(messages(loaded.store()), states[7]);
     assert_eq!(loaded.store().fingerprint(0).unwrap(), node.store.fingerprint(0).unwrap());
 
-    // What is of no use for an instant may be damaged.
+    // Damage in a run that the instant does not need is harmless.
     let (before, dir) = (runs[2].first_at.plus_millis(-1), tempfile::tempdir().unwrap());
     let loaded = repository.load(&manifest, &[], Some(before), dir.path()).await.unwrap();
     assert_eq!(loaded.damage(), []);
@@ -403,7 +404,7 @@ async fn an_archive_leads_on_from_a_state_that_is_whole_whatever_became_of_the_b
     let (first, until) = (Timestamp(node.clock - 10), Timestamp(node.clock));
     let packs = &manifest.group(GROUP).unwrap().packs;
     let (state, root) = (packs.first().unwrap().pack, packs.last().unwrap().pack);
-    // All copies of the root, of the state, and of the table of where bodies lie, which is behind the state.
+    // Damage all copies of the root, of the state, and of the table of body locations, which follows the state.
     let cases = [(root, 0..8, None, 0), (state, 0..4, Some(first), 0), (state, 4..8, Some(until), 2)];
     for (pack, eighths, reached, readable) in cases {
         let ruin = |object: &Path| {

@@ -1,4 +1,4 @@
-//! Taking and loading.
+//! Taking and loading backups.
 
 use std::{
     sync::{
@@ -30,7 +30,7 @@ async fn a_backup_loads_as_the_state_that_was_taken() {
     assert_eq!(partition.counts.messages, 50 + 1 + 1 + 2 + 18);
     assert_eq!(partition.log_index, node.index);
 
-    // Another program, with nothing but the place and the key; the node has gone.
+    // Another process, with only the location and the key. The node is gone.
     drop(node);
     let repository = Repository::open(place.config()).await.unwrap();
     let listed = repository.list().await.unwrap();
@@ -118,7 +118,7 @@ async fn a_parent_of_another_cluster_or_of_a_later_state_is_not_relied_upon() {
         .await
         .unwrap();
     assert!(again.uploaded_bytes > 900_000, "{}", again.uploaded_bytes);
-    // What was not finished would be used, by content.
+    // The packs of the unfinished backup would otherwise be reused by content.
     let utc = jiff::tz::TimeZone::UTC;
     repository.prune(|_| true, &Default::default(), &utc, NO_GRACE, false).await.unwrap();
     for _ in 0..5 {
@@ -143,7 +143,7 @@ async fn an_empty_group_and_resources_are_part_of_a_backup() {
     draft.resources = Some(resources);
     let id = repository.finish(draft, &lease).await.unwrap();
     let manifest = repository.manifest(&id).await.unwrap();
-    // The next backup sends them again only where they are others, or are damaged.
+    // The next backup uploads them again only if they have changed or are damaged.
     assert_eq!(repository.store_resources(json, Some(&manifest)).await.unwrap(), (resources, 0));
     let (others, sent) = repository.store_resources(b"{}", Some(&manifest)).await.unwrap();
     assert!(sent > 0 && others.pack.pack != resources.pack.pack);
@@ -219,7 +219,7 @@ async fn a_backup_whose_packs_are_gone_is_not_finished() {
     let error = repository.finish(draft.clone(), &lease).await.unwrap_err();
     assert!(error.reason() == "Missing" && error.to_string().contains(&place.name(&lost)), "{error}");
     assert!(repository.list().await.unwrap().backups.is_empty());
-    // And the next one stores anew what its parent has lost.
+    // The next backup uploads again what its parent has lost.
     draft.groups[0] =
         node.take(&repository, GROUP, Some(&manifest_of(&repository, draft.groups[0].clone()))).await;
     let id = repository.finish(draft, &lease).await.unwrap();
@@ -254,7 +254,7 @@ async fn what_an_unfinished_backup_uploaded_is_not_uploaded_again() {
     let repository = place.open().await;
     let lost = node.take(&repository, GROUP, None).await;
     assert!(lost.uploaded_bytes > 20 << 20);
-    // What a disk that was full left of another.
+    // An empty pack, left by a full disk.
     let empty = place.path().join("packs/00").join("0".repeat(32));
     std::fs::create_dir_all(empty.parent().unwrap()).unwrap();
     std::fs::write(empty, b"").unwrap();
@@ -280,7 +280,7 @@ async fn mail_that_comes_meanwhile_is_not_in_the_backup_and_does_not_disturb_it(
     let (place, mut node) = (Place::new(), Node::with_mail());
     let before = Snapshot::of(&node.store);
     let repository = place.open().await;
-    // The rate limit holds it up: it has taken its view of the state long before it is done.
+    // The rate limit slows the backup, so its snapshot is taken long before it finishes.
     let limits = Limits { bytes_per_second: Some(400_000), ..Limits::default() };
     let slow = Repository::open(RepositoryConfig { limits, ..place.config() }).await.unwrap();
     let (started, has_started) = tokio::sync::oneshot::channel();

@@ -1,4 +1,4 @@
-//! Damage: found, named, and no more lost than is damaged.
+//! Damage is detected and reported, and only the damaged data is lost.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use crate::world::*;
 
-/// Messages with the same body: there twice, and once more as a copy.
+/// Messages with the same body: two appended, and one copied.
 const SAME: usize = 3;
 
 fn seed() -> u64 {
@@ -39,7 +39,7 @@ async fn a_flipped_bit_in_any_object_is_found_and_named_and_the_rest_is_there() 
     let expected = messages(&node.store);
 
     let mut objects = place.objects("");
-    // Those come and go.
+    // Locks are transient.
     objects.retain(|object| !place.name(object).starts_with("locks/"));
     for kind in [
         "packs/",
@@ -65,7 +65,7 @@ async fn a_flipped_bit_in_any_object_is_found_and_named_and_the_rest_is_there() 
             let named: Vec<_> = found.damage.iter().map(|damage| damage.object.as_str()).collect();
             assert_eq!(named, [name.as_str()], "bit {bit}: {found:?}");
 
-            // Whatever can be loaded is as it was.
+            // Whatever can be loaded is unchanged.
             if let Ok(manifest) = repository.manifest(&second.id).await {
                 let dir = tempfile::tempdir().unwrap();
                 let loaded = repository.load(&manifest, &[], None, dir.path()).await.unwrap();
@@ -81,7 +81,7 @@ async fn a_flipped_bit_in_any_object_is_found_and_named_and_the_rest_is_there() 
                         }
                     }
                 }
-                // What is named by the load or by a body is named by the verification for this backup.
+                // If a load or a body read reports damage, the verification reports it for this backup too.
                 if lost > 0 || !loaded.damage().is_empty() {
                     let backups: BTreeSet<_> =
                         found.damage[0].touches.iter().map(|touched| &touched.backup).collect();
@@ -149,7 +149,7 @@ async fn an_object_that_is_cut_off_is_named_and_the_next_backup_is_whole() {
             let dir = tempfile::tempdir().unwrap();
             let loaded = repository.load(&manifest, &[], None, dir.path()).await.unwrap();
             assert!(loaded.damage().iter().all(|damage| damage.object == name), "{:?}", loaded.damage());
-            // As the scheduled one after it would be.
+            // Like the next scheduled backup.
             let next = node.back_up(&repository, Some(&manifest)).await;
             assert_loads(&repository, &next, &expected).await;
             place.forget(&next.id);

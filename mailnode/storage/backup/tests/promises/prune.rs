@@ -1,4 +1,4 @@
-//! Pruning removes what nothing refers to, and nothing else, wherever it is ended.
+//! Pruning deletes only unreferenced data, even if it is interrupted.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use crate::world::*;
 
-/// Backups of six days, each with mail of its own, the older mail gone; answers what each held.
+/// Takes backups on six days, each with new mail and without the older mail. Returns the content of each.
 async fn history(repository: &Repository, node: &mut Node) -> Vec<(Manifest, Snapshot)> {
     let mut backups: Vec<(Manifest, Snapshot)> = Vec::new();
     let mut before = Vec::new();
@@ -80,7 +80,8 @@ async fn a_prune_that_is_ended_anywhere_removes_nothing_that_is_referred_to() {
     let there = || place.objects("backups").len() + place.objects("packs").len();
     for left in (1..6).rev() {
         let keep = Retention { last: left, ..Retention::default() };
-        // Once when so much is gone, the first time a backup and no pack, and then at any time: while it locks and lists as well.
+        // Interrupt it once after this many deletions (at first one backup and no pack), and then at a random time,
+        // which may be while it locks or lists.
         let more = if left == 5 { 0 } else { random.random_range(0..3) };
         for removed in [Some(more), None] {
             let (all, after) = (there(), Duration::from_micros(random.random_range(0..4_000)));
@@ -98,7 +99,7 @@ async fn a_prune_that_is_ended_anywhere_removes_nothing_that_is_referred_to() {
                 _ = repository.prune(|_| true, &keep, &utc, NO_GRACE, false) => {}
                 () = its_end => {}
             }
-            // The dead one's lock is in the way until it is stale.
+            // The dead prune's lock would block until it expires.
             tokio::task::yield_now().await;
             for lock in place.objects("locks") {
                 let _ = std::fs::remove_file(lock);
@@ -108,7 +109,7 @@ async fn a_prune_that_is_ended_anywhere_removes_nothing_that_is_referred_to() {
         }
         let pruned = loop {
             match repository.prune(|_| true, &keep, &TimeZone::UTC, NO_GRACE, false).await {
-                // A lock that was written while its holder was ended.
+                // A lock that was written while its holder was being cancelled.
                 Err(RepositoryError::Busy { .. }) => {
                     for lock in place.objects("locks") {
                         let _ = std::fs::remove_file(lock);
@@ -174,7 +175,7 @@ async fn a_backup_that_is_deleted_takes_with_it_what_only_it_needed_and_not_whil
     assert!(error.reason() == "NoBackup" && error.to_string().contains("-000000"), "{error}");
     assert_eq!(repository.list().await.unwrap().backups.len(), 6, "all or none");
 
-    // As long as it is there no space is given back.
+    // An unreadable manifest prevents any space from being freed.
     std::fs::write(place.path().join(format!("backups/{}", names[2])), b"no manifest").unwrap();
     let packs = place.objects("packs").len();
     let deleted = delete(names[1..3].to_vec()).await.unwrap();

@@ -159,7 +159,7 @@ async fn writers_share_and_a_prune_is_alone() {
     assert!(place.objects("locks").is_empty());
     drop(lease);
 
-    // A prune that died keeps backups off only as long as its lease.
+    // A prune that died blocks backups only until its lease expires.
     std::fs::create_dir_all(place.path().join("locks")).unwrap();
     let lock = place.path().join("locks/exclusive-0");
     std::fs::write(&lock, r#"{"holder": "a prune"}"#).unwrap();

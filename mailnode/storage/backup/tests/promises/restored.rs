@@ -1,4 +1,4 @@
-//! A cluster that was lost and restored backs up into the repository of the one before.
+//! A cluster that was lost and restored backs up into its predecessor's repository.
 
 use quorumail_backup::*;
 use tokio_util::sync::CancellationToken;
@@ -8,7 +8,7 @@ use crate::world::*;
 const FOUNDED_ANEW: &str = "cluster-uid-founded-anew";
 const MESSAGES: u64 = 20;
 const MESSAGE_BYTES: usize = 100_000;
-/// So many partitions have the mail that was in one.
+/// The mail of one partition is spread over this many.
 const PARTITIONS: u32 = 4;
 
 fn lost() -> Node {

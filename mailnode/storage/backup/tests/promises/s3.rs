@@ -1,4 +1,4 @@
-//! Two real S3 servers, and a network that fails: one of others, and the one that serves a volume.
+//! Two real S3 servers, a third-party one and the volume server, behind a faulty network.
 
 use std::{
     net::{SocketAddr, TcpListener as StdListener},
@@ -28,10 +28,10 @@ const SECRET_KEY: &str = "backup-secret";
 const BUCKET: &str = "mail-backups";
 /// The server needs a moment to listen.
 const START: Duration = Duration::from_secs(20);
-/// Somebody else may take the port that was free.
+/// Another process may take the port that was free.
 const TRIES: usize = 5;
 
-/// Where `make cluster` puts what it built: told by the Makefile, and else the newest build.
+/// The binary that `make cluster` built: in the directory that the Makefile passes, or else the newest build.
 fn versitygw() -> PathBuf {
     let told = std::env::var_os("QUORUMAIL_CLUSTER_BIN").map(PathBuf::from);
     let cache = std::env::var_os("XDG_CACHE_HOME")
@@ -45,12 +45,12 @@ fn versitygw() -> PathBuf {
     newest.expect("versitygw is built by `make cluster`; run that first")
 }
 
-/// Which server.
+/// The S3 server under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
-    /// One that others have made.
+    /// A third-party server.
     Versitygw,
-    /// What serves a volume.
+    /// Our server for backup volumes.
     Volume,
 }
 
@@ -70,14 +70,14 @@ impl Drop for Server {
     }
 }
 
-/// How a server is.
+/// A server's configuration.
 #[derive(Debug, Clone, Copy)]
 struct Kind {
     program: Program,
     tls: bool,
-    /// Its certificate was good for the year 2000.
+    /// Its certificate was valid only in the year 2000.
     has_expired: bool,
-    /// MiB that its objects may take, on a file system of their own.
+    /// The size of a dedicated file system for its objects, in MiB.
     room: Option<u32>,
 }
 
@@ -174,7 +174,7 @@ fn start(dir: &Path, address: SocketAddr, kind: Kind) -> Child {
     let mut command = match kind.room {
         None => Command::new(program),
         Some(mebibytes) => {
-            // Seen by the server alone, and gone with it.
+            // The mount is visible only to the server, and ends with it.
             let mut command = Command::new("unshare");
             let script =
                 r#"mount -t tmpfs -o "size=$1m" tmpfs "$2" && mkdir "$2/$3" && shift 3 && exec "$@""#;
@@ -217,7 +217,7 @@ async fn serves_a_volume_in_a_process_of_its_own() {
     quorumail_volume::Server::open(&options).unwrap().serve(listener, std::future::pending()).await;
 }
 
-/// Makes tests of promises, for each of the servers.
+/// Generates a test of each promise for each server.
 macro_rules! with_each_server {
     ($($promise:ident)*) => {
         mod versitygw {
@@ -242,7 +242,7 @@ with_each_server! {
     a_server_that_goes_away_during_a_backup_ends_it_and_the_next_one_succeeds
 }
 
-/// A CA of our own and a certificate by it; answers the CA.
+/// Writes a certificate from a private CA, and returns the CA.
 fn write_certificates(dir: &Path, has_expired: bool) -> Vec<u8> {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -274,7 +274,7 @@ fn short_retries(s3: S3) -> RepositoryConfig {
     RepositoryConfig { limits, ..config(s3) }
 }
 
-/// Fails soon.
+/// A configuration with short timeouts.
 fn impatient(s3: S3) -> RepositoryConfig {
     let second = Duration::from_secs(1);
     let limits = Limits { request_timeout: second, retry_for: second, ..Limits::default() };
@@ -306,7 +306,7 @@ async fn backups_go_to_a_bucket_over_tls_with_a_ca_of_its_own(program: Program) 
 
     let stranger =
         S3 { ca_pem: Some(write_certificates(tempfile::tempdir().unwrap().path(), false)), ..server.s3() };
-    // However long others are waited for: time does not mend it.
+    // The error is immediate despite long retry limits, because a retry cannot fix it.
     let open = async |s3: S3| {
         let opened = Repository::open(config(s3));
         tokio::time::timeout(Duration::from_secs(10), opened).await.expect("an answer at once").unwrap_err()
@@ -363,23 +363,23 @@ async fn what_is_wrong_with_a_bucket_is_told(program: Program) {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
     Passes,
-    /// Taken, and answered by 503.
+    /// Accepted, and answered with 503.
     Throttled,
-    /// Taken, and answered by 500.
+    /// Accepted, and answered with 500.
     Broken,
-    /// Taken, and answered by 400, after which a request is not repeated by itself.
+    /// Accepted, and answered with 400, which the HTTP client does not retry.
     Refused,
-    /// Taken, and answered with this status and body.
+    /// Accepted, and answered with this status and body.
     Replies(&'static str, &'static str),
-    /// Cut after so many bytes of the request.
+    /// Disconnected after this many bytes of the request.
     CutUp(u64),
-    /// Cut after so many bytes of the answer.
+    /// Disconnected after this many bytes of the response.
     CutDown(u64),
-    /// Passes at so many bytes in 10 ms.
+    /// Forwarded at this many bytes per 10 ms.
     Slow(usize),
 }
 
-/// A network between client and server: each request has a fate of its own.
+/// A proxy between client and server that decides the fate of each request.
 pub struct Network {
     pub address: SocketAddr,
     pub failed: Arc<AtomicUsize>,
@@ -404,7 +404,7 @@ impl Network {
         fate: impl Fn(usize, &str) -> Fate + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        // As on a real line: megabytes would wait on both sides of this one otherwise.
+        // As on a real link. Otherwise, the socket buffers on both sides would hold megabytes.
         let socket = socket2::SockRef::from(&listener);
         socket.set_tcp_mss(1460).unwrap();
         socket.set_recv_buffer_size(64 << 10).unwrap();
@@ -422,7 +422,7 @@ impl Network {
                         }
                         fate
                     };
-                    // Whatever goes wrong here is a network that goes wrong.
+                    // Any error here just looks like a network failure to the client.
                     let _ = one_request(client, server, decide).await;
                 });
             }
@@ -486,7 +486,7 @@ async fn copy(from: &mut TcpStream, to: &mut TcpStream, bytes: u64, fate: Fate) 
         to.write_all(&buffer[..read]).await?;
         left -= read as u64;
         if let Fate::Slow(_) = fate {
-            // The network's pace, not a wait for something.
+            // Simulates the link's speed; it does not wait for a condition.
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -531,7 +531,8 @@ async fn a_network_that_fails_slows_and_cuts_is_overcome(program: Program) {
 
 async fn what_is_long_on_a_slow_line_arrives_as_long_as_it_moves(program: Program) {
     let server = Server::start(program, false).await;
-    // Some 1 MiB/s: a part takes five seconds, longer than nothing may move. What the sockets on the way hold takes less.
+    // About 1 MiB/s: a part takes five seconds, longer than the inactivity timeout. Draining the socket buffers takes
+    // less.
     let network = Network::between(server.address, |_, _| Fate::Slow(10 << 10)).await;
     let mut node = Node::new();
     for number in 0..6 {
@@ -624,7 +625,7 @@ async fn a_server_that_takes_nothing_more_fails_the_backup_and_none_is_listed(pr
     let error = taken.unwrap_err();
     assert!(error.reason() == "StorageFailed" && error.to_string().contains("packs/"), "{error}");
     assert_eq!(behind.lease("a test").await.err().unwrap().reason(), "StorageFailed");
-    // What is there is still read.
+    // Existing backups can still be read.
     assert_eq!(behind.list().await.unwrap().backups, [first.info()]);
     assert_loads(&behind, &first, &Snapshot::of(&node.store)).await;
 }
@@ -640,11 +641,11 @@ async fn a_bucket_that_fills_fails_the_backup_and_once_it_has_room_the_next_one_
     let taken = take_group(&repository, node.source(GROUP), None, |_| {}, CancellationToken::new()).await;
     let error = taken.unwrap_err();
     assert!(error.reason() == "StorageFull" && error.to_string().contains("add capacity"), "{error}");
-    // What is there stays as it was: nothing that counts as a backup has come.
+    // Existing backups are unchanged, and no new one is listed.
     assert_eq!(repository.list().await.unwrap().backups, [first.info()]);
     assert_loads(&repository, &first, &before).await;
 
-    // Room is made: what the failed run has left behind goes, if anything, and there is less to store.
+    // Free space: prune anything that the failed run left behind, and reduce the data to store.
     let keep = retention::Retention { last: 1, ..Default::default() };
     let pruned = repository.prune(|_| true, &keep, &jiff::tz::TimeZone::UTC, NO_GRACE, false).await.unwrap();
     assert!(pruned.removed.is_empty(), "{pruned:?}");

@@ -8,13 +8,13 @@ use quorumail_store::*;
 
 use crate::{bases, world::*};
 
-/// `what`: none, or what is special about it.
+/// `what` is the suffix of a special sample, or empty.
 fn sample(format: u8, what: &str) -> PathBuf {
     // Cargo runs tests in the folder of their crate.
     std::env::current_dir().unwrap().join(format!("tests/samples/format-{format}{what}"))
 }
 
-/// Something of every kind.
+/// The sample with a record of every kind.
 const WHOLE: &str = "-whole";
 /// The same at format level 3.
 const TAGGED: &str = "-tagged";
@@ -117,7 +117,7 @@ fn of_every_kind_at(level: u32) -> Node {
     node
 }
 
-/// All of it as this version understands it.
+/// Describes the whole state, as this version reads it.
 fn shown(store: &Store) -> String {
     let directory = store.directory();
     let [domain] = &directory.domains()[..] else { panic!("one domain") };
@@ -143,7 +143,7 @@ fn config(at: PathBuf) -> RepositoryConfig {
     RepositoryConfig { location: Location::Directory(at), key, limits: Limits::default() }
 }
 
-/// A copy: whoever reads a repository puts a lock there.
+/// Tests use a copy, because reading a repository writes a lock to it.
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
@@ -161,7 +161,7 @@ fn copy(from: &Path, to: &Path) {
 async fn a_repository_of_format_1_is_readable() {
     let place = tempfile::tempdir().unwrap();
     copy(&sample(1, ""), place.path());
-    // Made before there were copies of what it is lost without: they are made now.
+    // The sample predates the copies of the header and the key slots, so they are created now.
     let repository = Repository::create_or_open(config(place.path().to_owned())).await.unwrap();
     let head = place.path().join("repository.json");
     std::fs::write(&head, std::fs::read_to_string(&head).unwrap().replace("2593b8", "2593b9")).unwrap();

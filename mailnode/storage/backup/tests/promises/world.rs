@@ -55,7 +55,7 @@ pub struct Node {
     /// All commands by group and index, as the archive ships them.
     pub log: Vec<(u32, u64, Timestamp, Bytes)>,
     pub index: u64,
-    /// The clock of those who propose.
+    /// The proposers' clock.
     pub clock: i64,
     /// The format level at which commands are proposed and applied.
     pub level: u32,
@@ -117,7 +117,7 @@ impl Node {
         decode_outcome(&outcome[0]).unwrap().unwrap()
     }
 
-    /// Appends to a folder, which is made when it is not there.
+    /// Appends to a folder, and creates it if necessary.
     pub fn append(&mut self, folder: &str, body: &[u8]) -> Uid {
         let found = self.store.query(GROUP, &Query::Folder { mailbox: MAILBOX, name: folder.to_owned() });
         if folder != "INBOX" && matches!(found, Reply::Folder(None)) {
@@ -300,7 +300,7 @@ impl Place {
         found
     }
 
-    /// Takes a backup away and nothing that only it needs.
+    /// Deletes a backup's manifest, and leaves its packs.
     pub fn forget(&self, id: &BackupId) {
         std::fs::remove_file(self.path().join(format!("backups/{id}"))).unwrap();
     }
@@ -326,7 +326,7 @@ fn collect(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Loads all of a backup, and says how it differs from the node's state; damage must be none.
+/// Loads a whole backup, and asserts that it is undamaged and equals the expected state.
 pub async fn assert_loads(repository: &Repository, manifest: &Manifest, expected: &Snapshot) {
     let dir = tempfile::tempdir().unwrap();
     let loaded = repository.load(manifest, &[], None, &dir.path().join("store")).await.unwrap();
@@ -334,7 +334,7 @@ pub async fn assert_loads(repository: &Repository, manifest: &Manifest, expected
     assert_eq!(&Snapshot::of(loaded.store()), expected);
 }
 
-/// All that a store shows: the fingerprints of its groups, and every message with its body.
+/// A store's contents: the fingerprints of its groups, and every message with its body.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Snapshot {
     fingerprints: Vec<[u8; 32]>,
@@ -350,7 +350,7 @@ impl Snapshot {
     }
 }
 
-/// Every message of the mailbox, each asked for alone.
+/// Every message of the mailbox, each read separately.
 pub fn messages(store: &Store) -> BTreeMap<(String, Uid), Result<Bytes, String>> {
     let Reply::Folders(folders) = store.query(GROUP, &Query::Folders(MAILBOX)) else { panic!("no folders") };
     let mut all = BTreeMap::new();
