@@ -1,4 +1,5 @@
-//! The continuous archive of a cluster: every mailnode is told where to ship what it leads, and asked how far it is.
+//! Controls a cluster's continuous archive: configures each mailnode to ship the groups that it leads, and collects
+//! their progress.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,47 +13,47 @@ use quorumail_store::Timestamp;
 
 use crate::take::{now, wire};
 
-/// What the mailnodes are told.
+/// The request that is sent to the mailnodes.
 #[derive(Debug, Clone, Copy)]
 pub enum Wish<'a> {
-    /// Nothing: they are only asked.
+    /// Only report the status.
     Tell,
-    /// Ship, from now on.
+    /// Start or continue shipping.
     Start {
         /// The repository, which must exist.
         to: &'a RepositoryConfig,
-        /// Within what time what is committed is shipped.
+        /// The longest delay between committing a command and shipping it.
         max_lag: Duration,
-        /// They end by themselves unless they are told again within so long; none: not before they end.
+        /// The mailnodes stop unless the request is repeated within this time. With `None`, they ship until they exit.
         keep: Option<Duration>,
-        /// Uid of the BackupPolicy that asks; empty: a person does.
+        /// The UID of the requesting BackupPolicy; empty for a manual request.
         policy: &'a str,
     },
-    /// Ship no longer.
+    /// Stop shipping.
     Stop {
-        /// Uid of the BackupPolicy that asks no more: what is shipped for another one goes on. Empty: whatever is shipped ends.
+        /// Stops only the archive of the BackupPolicy with this UID. If empty, stops any archive.
         policy: &'a str,
     },
 }
 
-/// How far the archive is.
+/// The combined archive status of all mailnodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Archiving {
-    /// Mailnodes that ship.
+    /// Mailnodes that run the archive.
     pub running: u32,
-    /// Mailnodes.
+    /// All mailnodes.
     pub nodes: u32,
-    /// Groups that are shipped by whoever leads them.
+    /// Groups that their leader is shipping.
     pub shipped: u32,
-    /// Groups that there are.
+    /// All groups.
     pub groups: u32,
-    /// Everything acknowledged up to then is in the repository; none: that is not known of every group.
+    /// Everything acknowledged up to this instant is in the repository. `None` unless that is known of every group.
     pub through: Option<Timestamp>,
-    /// For how long the oldest command has been waiting.
+    /// How long the oldest unshipped command has been waiting.
     pub lag: Duration,
-    /// Uids of the BackupPolicies that they ship for.
+    /// The UIDs of the BackupPolicies that the mailnodes ship for.
     pub policies: BTreeSet<String>,
-    /// What does not go on, and mailnodes that did not answer, for people.
+    /// Messages about stalled shipping, and about mailnodes that did not respond.
     pub troubles: Vec<String>,
 }
 
@@ -62,17 +63,18 @@ impl Archiving {
         self.troubles.is_empty() && self.shipped == self.groups && self.running == self.nodes
     }
 
-    /// How much would be lost with the cluster: the age of what is surely in the repository.
+    /// The age of the last instant that is known to be archived: how much would be lost with the cluster.
     pub fn age(&self) -> Option<Duration> {
         let millis = now().0.saturating_sub(self.through?.0);
         Some(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
     }
 }
 
-/// Tells every mailnode, and asks it. One that does not answer is among the troubles.
+/// Sends the request to every mailnode, and combines their statuses. A node that does not respond is listed in
+/// `troubles`.
 ///
 /// # Errors
-/// When no mailnode can say what cluster this is.
+/// When no mailnode returns the cluster's status.
 pub async fn archive(admin: &AdminClient, wish: Wish<'_>) -> Result<Archiving, AdminError> {
     let cluster = admin.cluster_status().await?;
     let groups = u32::try_from(cluster.groups.len()).unwrap_or(u32::MAX);
@@ -104,7 +106,7 @@ fn seconds(time: Duration) -> u32 {
 fn together(groups: u32, answers: Vec<(usize, Result<ArchiveStatus, AdminError>)>) -> Archiving {
     let nodes = u32::try_from(answers.len()).unwrap_or(u32::MAX);
     let mut all = Archiving { nodes, groups, ..Archiving::default() };
-    // Of two nodes that both take themselves for a group's leader, the one that is further.
+    // If two nodes both claim to lead a group, the one that is further ahead counts.
     let mut through: BTreeMap<u32, i64> = BTreeMap::new();
     for (node, answer) in answers {
         let status = match answer {

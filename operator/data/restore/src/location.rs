@@ -1,27 +1,27 @@
-//! Places of repositories as people write them: `s3://bucket/prefix`, `file:///directory`.
+//! Parses repository URLs: `s3://bucket/prefix` and `file:///directory`.
 
 use std::{fmt, path::PathBuf, str::FromStr};
 
 use quorumail_backup::{BackupKey, Limits, Location, RepositoryConfig, S3};
 
-/// Where AWS is when no endpoint is named.
+/// The AWS region that is used if none is given.
 const DEFAULT_REGION: &str = "us-east-1";
 
-/// A place, without what is needed to get there.
+/// A repository's location, without endpoint or credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Place {
     /// In a bucket.
     S3 {
         /// The bucket.
         bucket: String,
-        /// Of all keys; may be empty.
+        /// The prefix of all keys; may be empty.
         prefix: String,
     },
     /// In a directory.
     Directory(PathBuf),
 }
 
-/// Text that names no place.
+/// Text that is not a valid repository URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid repository: use s3://BUCKET/PREFIX or file:///DIRECTORY")]
 pub struct BadPlace(String);
@@ -57,16 +57,16 @@ impl fmt::Display for Place {
     }
 }
 
-/// How to get to a bucket.
+/// The connection settings and credentials of a bucket.
 #[derive(Clone, Default)]
 pub struct Access {
-    /// URL; none: that of AWS in the region.
+    /// The endpoint's URL; `None` selects that of AWS in the region.
     pub endpoint: Option<String>,
-    /// None: the first one of AWS, which most other stores take.
+    /// `None` means `us-east-1`, which most other stores accept.
     pub region: Option<String>,
-    /// Whether the bucket is a part of the path and not of the host's name.
+    /// Whether the bucket goes into the path instead of the host name.
     pub path_style: bool,
-    /// PEM of authorities besides those of the system.
+    /// The CA certificates to trust, as PEM.
     pub ca_pem: Option<Vec<u8>>,
     /// Access key id.
     pub access_key: String,
@@ -74,7 +74,7 @@ pub struct Access {
     pub secret_key: String,
 }
 
-/// All that is needed to use a repository.
+/// Combines a location with its credentials, key and limits.
 pub fn repository_config(place: &Place, access: Access, key: BackupKey, limits: Limits) -> RepositoryConfig {
     let location = match place {
         Place::Directory(path) => Location::Directory(path.clone()),

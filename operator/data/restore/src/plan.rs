@@ -1,29 +1,30 @@
-//! Which node backs up which group. Pure.
+//! Assigns the backup of each group to a node. No I/O.
 //!
-//! Followers before leaders, which have more to do; nodes with the least to do first; at most [`PER_NODE`] groups on a node at
-//! a time. A group whose backup failed goes to another replica, and to the first one again once all have been tried.
+//! Followers are preferred to leaders, which are busier, and then the least loaded nodes. A node backs up at most
+//! [`PER_NODE`] groups at a time. A failed group goes to another replica, and back to the first once all have been
+//! tried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumail_proto::admin::ClusterStatus;
 
-/// Groups that one node backs up at a time; more are refused by it.
+/// Groups that one node backs up at a time. It refuses more.
 pub const PER_NODE: usize = 2;
-/// Times that the backup of one group is tried.
+/// Attempts to back up one group.
 pub const MAX_ATTEMPTS: usize = 6;
 
-/// A group, and who has a replica of it.
+/// A group and the nodes that hold its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replicas {
     /// Zero is the directory.
     pub group: u32,
-    /// Who leads it.
+    /// The leader's node, if there is one.
     pub leader: Option<u64>,
-    /// Nodes that answer and hold a replica; never empty.
+    /// The reachable nodes with a replica; never empty.
     pub nodes: Vec<u64>,
 }
 
-/// Groups that nobody can back up now.
+/// Groups without a reachable replica.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("no reachable mailnode holds {}; bring the missing mailnodes back", words(.0))]
 pub struct NoReplica(pub Vec<u32>);
@@ -36,10 +37,10 @@ fn words(groups: &[u32]) -> String {
     names.join(", ")
 }
 
-/// Who holds what, by what the nodes tell of themselves.
+/// Locates each group's replicas from the nodes' statuses.
 ///
 /// # Errors
-/// When a group has no replica on a node that answers.
+/// When a group has no replica on a reachable node.
 pub fn replicas(status: &ClusterStatus) -> Result<Vec<Replicas>, NoReplica> {
     let mut held: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
     for report in status.nodes.iter().filter(|report| report.reachable) {
@@ -57,12 +58,12 @@ pub fn replicas(status: &ClusterStatus) -> Result<Vec<Replicas>, NoReplica> {
     Ok(known.map(|(group, nodes)| Replicas { group, leader: leader(group), nodes }).collect())
 }
 
-/// What is left to do, and who does what.
+/// Tracks the waiting and running groups of a backup.
 #[derive(Debug)]
 pub struct Schedule {
     at_once: usize,
     waiting: Vec<Waiting>,
-    /// Groups by the node that is at them.
+    /// The number of running groups, by node.
     running: BTreeMap<u64, usize>,
     /// Groups that each node was given so far.
     given: BTreeMap<u64, usize>,
@@ -78,7 +79,7 @@ struct Waiting {
 }
 
 impl Schedule {
-    /// All groups, of which at most `at_once` are backed up at a time over the cluster.
+    /// Schedules `groups`, at most `at_once` at a time in the whole cluster.
     pub fn new(groups: Vec<Replicas>, at_once: usize) -> Self {
         let waiting = |replicas| Waiting { replicas, attempts: 0, tried: BTreeSet::new() };
         Self {
@@ -90,7 +91,7 @@ impl Schedule {
         }
     }
 
-    /// The next group to begin, and the node to ask; none while there is no room or nothing to begin.
+    /// Returns the next group and the node to run it on; `None` if no group is waiting or no capacity is free.
     pub fn begin(&mut self) -> Option<(u32, u64)> {
         if self.busy.len() >= self.at_once {
             return None;
@@ -121,13 +122,13 @@ impl Schedule {
         Some((group, node))
     }
 
-    /// A group is done.
+    /// Records that a node has finished a group.
     pub fn done(&mut self, group: u32, node: u64) {
         self.busy.remove(&group);
         self.leave(node);
     }
 
-    /// The backup of a group failed on a node; whether it will be tried again.
+    /// Records that a group failed on a node. Returns whether it will be retried.
     pub fn failed(&mut self, group: u32, node: u64) -> bool {
         self.leave(node);
         let Some(mut waiting) = self.busy.remove(&group) else { return false };

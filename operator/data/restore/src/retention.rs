@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use quorumail_backup::{Listing, PRUNE_GRACE};
 
-/// What nothing refers to is left for so long where there is no backup yet: a first one may take many tries, each of which goes on from
-/// what those before it sent.
+/// The grace period before the first backup exists. That backup may take many attempts, each of which reuses the
+/// earlier uploads.
 const FIRST_GRACE: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// How old something must be that nothing refers to, before it is removed.
+/// How old an unreferenced object must be before it is deleted.
 pub fn grace(there: &Listing) -> Duration {
     let has_backup = !there.backups.is_empty() || !there.unreadable.is_empty();
     if has_backup { PRUNE_GRACE } else { FIRST_GRACE }

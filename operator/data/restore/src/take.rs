@@ -1,5 +1,5 @@
-//! Making a backup: every group on some replica, the manifest last. Without it there is no backup: a run that fails or is
-//! dropped leaves pieces that the next run may use, and that a prune removes.
+//! Takes a backup: one replica copies each group, and the manifest is written last. A run that fails or is dropped
+//! creates no backup, and leaves packs that the next run may reuse or a prune deletes.
 
 use std::{
     collections::BTreeMap,
@@ -23,33 +23,33 @@ use tokio::time::{Instant, timeout};
 
 use crate::plan::{MAX_ATTEMPTS, NoReplica, Replicas, Schedule, replicas};
 
-/// Time that a run may take when nothing else is asked.
+/// The default time limit of a run.
 const DEADLINE: Duration = Duration::from_secs(6 * 3600);
-/// Groups backed up at a time over the cluster when nothing else is asked.
+/// The default number of groups that the whole cluster backs up at a time.
 const GROUPS_AT_ONCE: usize = 8;
-/// Before a group is tried again: a node that was killed is back in seconds, and its groups have other leaders.
+/// The delay before a group is retried. A killed node is back within seconds, and its groups have new leaders.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Times that groups are copied again because mailboxes have moved meanwhile.
 const MAX_MOVE_ROUNDS: usize = 20;
-/// For giving the lease back; it expires otherwise.
+/// The time limit for releasing the lease, which otherwise expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How a backup is made.
 #[derive(Debug, Clone)]
 pub struct TakeOptions {
-    /// Who asked for it; stands in the manifest.
+    /// The reason for the backup, which the manifest records.
     pub trigger: Trigger,
-    /// Name of the MailCluster, for people.
+    /// The name of the MailCluster, for display.
     pub cluster_name: String,
     /// Its namespace.
     pub namespace: String,
-    /// For the whole run.
+    /// The time limit of the whole run.
     pub deadline: Duration,
-    /// Bytes a second that each group's backup may upload; zero: no bound.
+    /// The upload limit of each group, in bytes per second; 0 is unlimited.
     pub bytes_per_second: u64,
-    /// Groups at a time over the cluster; a node makes at most [`PER_NODE`](super::plan::PER_NODE).
+    /// Concurrent groups in the whole cluster. One node runs at most [`PER_NODE`](super::plan::PER_NODE).
     pub groups_at_once: usize,
-    /// Kubernetes resources that belong to it.
+    /// The Kubernetes resources to include.
     pub resources: Option<Vec<u8>>,
 }
 
@@ -67,18 +67,18 @@ impl Default for TakeOptions {
     }
 }
 
-/// How far a run is.
+/// The progress of a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TakeProgress {
-    /// Who removes something from the repository and is waited for.
+    /// The holder of an exclusive lease that the run is waiting for.
     pub waits_for: Option<String>,
     /// Groups that are done.
     pub groups_done: u32,
     /// All groups.
     pub groups: u32,
-    /// Messages that were looked at.
+    /// Messages that have been processed.
     pub messages: u64,
-    /// Bytes of bodies that were looked at.
+    /// Bytes of the bodies that have been processed.
     pub bytes: u64,
     /// Bytes uploaded, after deduplication and compression.
     pub uploaded_bytes: u64,
@@ -95,7 +95,7 @@ pub struct Taken {
     pub started: Timestamp,
     /// When the manifest was written.
     pub finished: Timestamp,
-    /// Groups in it, the directory counted.
+    /// Groups in it, including the directory.
     pub groups: u32,
     /// Mailboxes in it.
     pub mailboxes: u64,
@@ -107,13 +107,13 @@ pub struct Taken {
     pub uploaded_bytes: u64,
 }
 
-/// Why there is no backup.
+/// Why a backup failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TakeError {
-    /// The repository.
+    /// A repository operation failed.
     #[error(transparent)]
     Repository(#[from] RepositoryError),
-    /// The mailnodes do not answer.
+    /// The mailnodes do not respond.
     #[error(transparent)]
     Admin(#[from] AdminError),
     /// A group has no replica.
@@ -122,23 +122,23 @@ pub enum TakeError {
     /// A group could not be backed up on any of its replicas.
     #[error("group {group} could not be backed up: {reason}")]
     Group {
-        /// Which one.
+        /// The group's number.
         group: u32,
         /// The last failure.
         reason: String,
     },
-    /// The run took longer than it may.
+    /// The run exceeded its deadline.
     #[error("the backup did not complete within {} s ({groups_done} of {groups} groups); raise the deadline or \
              the rate, or look for a slow mailnode or connection", deadline.as_secs())]
     Deadline {
-        /// What it was given.
+        /// The configured time limit.
         deadline: Duration,
         /// Groups that were done.
         groups_done: u32,
         /// All groups.
         groups: u32,
     },
-    /// The mailnodes do not say which cluster they are.
+    /// The mailnodes do not report the cluster's UID.
     #[error(
         "the mailnodes did not report a cluster ID: check that a majority of them is ready, and update \
          them to the version of this program"
@@ -185,7 +185,7 @@ pub async fn take(
         Err(TakeError::Deadline { deadline: options.deadline, groups_done, groups })
     });
     if let Some(lease) = lease {
-        // Others wait for its end otherwise.
+        // Otherwise others must wait for the lease to expire.
         let _ = timeout(RELEASE_TIMEOUT, lease.release()).await;
     }
     outcome
@@ -304,8 +304,8 @@ impl Copier<'_> {
         Ok(groups)
     }
 
-    /// A mailbox that moved during the backup may be in neither partition's copy: the target was copied before it arrived,
-    /// and the source after it left. Copies such targets again, until every mailbox is whole.
+    /// A mailbox that moved during the backup may be in neither partition's copy: the target was copied before it
+    /// arrived, and the source after it left. Copies such targets again, until every mailbox is whole.
     async fn follow_moves(
         self,
         repository: &Repository,
@@ -379,8 +379,8 @@ impl Copier<'_> {
                         tokio::time::sleep_until(instant).await;
                     }
                     let index = usize::try_from(node).unwrap_or(usize::MAX);
-                    let tell = |told: &BackupGroupProgress| meter.set(group, told);
-                    (group, node, admin.backup_group(index, request, &tell).await)
+                    let report = |told: &BackupGroupProgress| meter.set(group, told);
+                    (group, node, admin.backup_group(index, request, &report).await)
                 }));
             }
             let Some((group, node, outcome)) = running.next().await else { break };
@@ -406,7 +406,7 @@ impl Copier<'_> {
     }
 }
 
-/// What the nodes are told of the repository.
+/// Converts a repository's configuration for the admin API.
 pub(super) fn wire(config: &RepositoryConfig, bytes_per_second: u64) -> BackupRepository {
     let temporary = &config.limits.temporary_credentials;
     let location = match &config.location {
@@ -435,7 +435,7 @@ pub(super) fn wire(config: &RepositoryConfig, bytes_per_second: u64) -> BackupRe
     }
 }
 
-/// Shown to those who find the repository in use.
+/// The lease holder's name, which is shown to other users of the repository.
 fn holder(options: &TakeOptions) -> String {
     let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
     let what = match &options.trigger {
@@ -452,9 +452,9 @@ pub(super) fn now() -> Timestamp {
     Timestamp(i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Adds up what the groups tell.
+/// Sums the progress reports of the groups.
 struct Meter<'p> {
-    tell: &'p (dyn Fn(TakeProgress) + Send + Sync),
+    report: &'p (dyn Fn(TakeProgress) + Send + Sync),
     waits_for: Mutex<Option<String>>,
     groups: Mutex<BTreeMap<u32, GroupMeter>>,
 }
@@ -469,16 +469,16 @@ struct GroupMeter {
 }
 
 impl<'p> Meter<'p> {
-    fn new(tell: &'p (dyn Fn(TakeProgress) + Send + Sync)) -> Self {
-        Self { tell, waits_for: Mutex::default(), groups: Mutex::default() }
+    fn new(report: &'p (dyn Fn(TakeProgress) + Send + Sync)) -> Self {
+        Self { report, waits_for: Mutex::default(), groups: Mutex::default() }
     }
 
     fn waits_for(&self, holder: Option<String>) {
         *self.waits_for.lock() = holder;
-        (self.tell)(self.now());
+        (self.report)(self.now());
     }
 
-    /// Until a group tells how large it is, it is taken to be as large as in the parent.
+    /// Until a group reports its size, its size in the parent is the estimate.
     fn begin(&self, groups: &[u32], parent: Option<&Manifest>) {
         let size = |group: u32| {
             let known = parent?.groups.iter().find(|known| known.group == group)?;
@@ -487,7 +487,7 @@ impl<'p> Meter<'p> {
         let meter =
             |group: &u32| GroupMeter { total_bytes: size(*group).unwrap_or(0), ..GroupMeter::default() };
         *self.groups.lock() = groups.iter().map(|group| (*group, meter(group))).collect();
-        (self.tell)(self.now());
+        (self.report)(self.now());
     }
 
     fn set(&self, group: u32, told: &BackupGroupProgress) {
@@ -499,14 +499,14 @@ impl<'p> Meter<'p> {
                 meter.total_bytes = told.total_bytes;
             }
         }
-        (self.tell)(self.now());
+        (self.report)(self.now());
     }
 
     fn done(&self, group: u32) {
         if let Some(meter) = self.groups.lock().get_mut(&group) {
             meter.is_done = true;
         }
-        (self.tell)(self.now());
+        (self.report)(self.now());
     }
 
     fn now(&self) -> TakeProgress {

@@ -1,5 +1,5 @@
-//! Domains, mailboxes and mailing lists that a restore needs: what is there is left alone, what is missing is made as it was, passwords
-//! included. What was one namespace's goes to no other.
+//! Creates the domains, mailboxes and mailing lists that a restore needs. Existing ones are left alone, and missing
+//! ones are recreated as they were, with their passwords. Nothing passes from one namespace to another.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,14 +31,15 @@ use super::{
     scope::Parts,
 };
 
-/// Addresses that are named of those that are left out; more are counted.
+/// Skipped addresses that a message names; more are counted.
 const MAX_NAMED: usize = 20;
-/// What a restore waits for while no mailnode can be told of accounts on their way.
+/// Names, in retry messages, the call that announces accounts which are still to be restored.
 const EXPECTED: &str = "the list of expected accounts";
 
-/// Makes what is missing, where the request allows it. What has no account of its own in the cluster then is left out of `parts`, so that mail
-/// goes nowhere but where it was. To a cluster that `was_lost` others write meanwhile: nobody is refused for good before all are back, nor
-/// where the parts are not known to be all (`has_all`), for another backup may have the others.
+/// Creates the missing accounts, if the request allows it. Those that still do not exist are removed from `parts`, so
+/// that mail reaches only its original account. A cluster that `was_lost` receives mail meanwhile, so unknown
+/// recipients are deferred until all accounts are back. They stay deferred unless `has_all` is set, because another
+/// backup may hold the rest.
 pub(super) async fn restore(
     admin: &AdminClient,
     parts: &mut Parts,
@@ -55,7 +56,7 @@ pub(super) async fn restore(
             "there is no mailbox {into} to restore into; create it first"
         )));
     }
-    // Who names the mailbox that takes it knows whose that is.
+    // A user who names the target mailbox knows who owns it.
     if request.keep_owners && request.into.is_none() {
         let owners = Owners::new(parts, &listing);
         leave_out_anothers(parts, &owners, tally);
@@ -77,7 +78,7 @@ pub(super) async fn restore(
     Ok(())
 }
 
-/// Answers the names of what was refused, which is told.
+/// Reports the entries that the mailnodes refuse, and returns their names.
 async fn make_missing(
     admin: &AdminClient,
     parts: &Parts,
@@ -101,7 +102,7 @@ async fn make_missing(
         domains.map(|record| put_domain(parts, record, revision(request, &record.revision))).collect();
     let lists = parts.lists.iter().filter(|record| !listing.lists.contains_key(&name(&record.address)));
     let lists: Vec<_> = lists.collect();
-    // A further restore, which finds all of them there, makes nobody wait.
+    // A repeated restore finds all of them, and must not defer mail.
     if was_lost && !(domains.is_empty() && missing.is_empty() && lists.is_empty()) {
         with_retries(EXPECTED, || admin.expect_accounts(true)).await?;
     }
@@ -117,7 +118,7 @@ async fn make_missing(
     let made = put(admin, mailboxes.collect(), &mut refused, tally).await?;
     tally.add(|restored| restored.accounts += made);
     for list in lists {
-        // One may be as large as many mailboxes, and goes alone.
+        // A list may be as large as many mailboxes, so it gets its own request.
         let change =
             put_list(list, revision(request, &list.revision), parts.has_archive(list), request.locked);
         let made = put(admin, vec![change], &mut refused, tally).await?;
@@ -136,14 +137,14 @@ async fn reserve_ids(admin: &AdminClient, mailboxes: &[&MailboxRecord]) -> Resul
     Ok(())
 }
 
-/// The revision of what is made of an entry of the backup with this one.
+/// The revision of a restored entry, given its revision in the backup.
 pub(super) fn revision(request: &RestoreRequest, was: &str) -> String {
     if request.keep_owners { Owner::restored(was) } else { RESTORED.to_owned() }
 }
 
-/// Whose everything was in the backup, beside whose it is by now.
+/// Compares the owners in the backup with the current ones.
 struct Owners<'l> {
-    /// Of the domains in the backup.
+    /// The owners of the domains in the backup.
     domains: BTreeMap<Domain, Owner>,
     listing: &'l Listing,
 }
@@ -155,13 +156,14 @@ impl<'l> Owners<'l> {
         Self { domains: parts.domains.iter().filter_map(owner).collect(), listing }
     }
 
-    /// Whether a name that a domain had, its own or an alias, is another's by now.
+    /// Whether a domain's name or alias now belongs to another namespace.
     fn has_lost(&self, domain: &Domain, name: &Domain) -> bool {
         let owner = self.domains.get(domain);
         owner.is_some_and(|owner| self.listing.is_anothers(name.as_str(), owner))
     }
 
-    /// Whether an address that an account had, its own or an alias, is another's by now. What was put in bulk was whose its domain was.
+    /// Whether an account's address or alias now belongs to another namespace. A bulk-provisioned account belonged to
+    /// the owner of its domain.
     fn has_lost_address(&self, account: &Address, revision: &str, address: &Address) -> bool {
         let owner = Owner::read(revision).or_else(|| self.domains.get(account.domain()).cloned());
         owner.is_some_and(|owner| self.listing.is_anothers(&name(address), &owner))
@@ -173,8 +175,8 @@ fn name(address: &Address) -> String {
     address.to_string().to_lowercase()
 }
 
-/// Leaves out what belongs to another namespace than it did in the backup, and tells of it. Its new owner gets no old mail by a restore, nor
-/// the keys that its domain was signed with.
+/// Skips and reports the entries that now belong to another namespace. A restore must not give the new owner old mail,
+/// or the domain's DKIM keys.
 fn leave_out_anothers(parts: &mut Parts, owners: &Owners<'_>, tally: &Tally<'_>) {
     parts.domains.retain(|record| !owners.has_lost(&record.domain, &record.domain));
     parts.keys.retain(|domain, _| !owners.has_lost(domain, domain));
@@ -235,7 +237,7 @@ async fn leave_out_reused(
     Ok(())
 }
 
-/// Has what is missing made without the aliases that are another namespace's by now, and tells of them.
+/// Drops and reports the aliases of missing entries that now belong to another namespace.
 fn leave_out_aliases(parts: &mut Parts, owners: &Owners<'_>, tally: &Tally<'_>) {
     let there = owners.listing;
     let mut anothers = BTreeSet::new();
@@ -274,7 +276,7 @@ fn leave_out(parts: &mut Parts, addresses: &BTreeSet<String>, tally: &Tally<'_>)
     tally.left_out(before - parts.mailboxes.len());
 }
 
-/// The first of these addresses, and how many more there are.
+/// Lists the first of these addresses, and counts the rest.
 fn named(addresses: &BTreeSet<String>) -> String {
     let named: Vec<&str> = addresses.iter().take(MAX_NAMED).map(String::as_str).collect();
     let more = match addresses.len() - named.len() {
@@ -284,7 +286,7 @@ fn named(addresses: &BTreeSet<String>) -> String {
     format!("{}{more}", named.join(", "))
 }
 
-/// Leaves out what has no mailbox or mailing list in the cluster, and tells of it.
+/// Skips and reports the mailboxes and mailing lists that the cluster lacks.
 fn leave_out_missing(parts: &mut Parts, listing: &Listing, tally: &Tally<'_>) -> Result<(), RestoreError> {
     // Archives go with their lists.
     let mailboxes = parts.mailboxes.iter().filter(|part| part.record.is_some());
@@ -309,7 +311,8 @@ fn leave_out_missing(parts: &mut Parts, listing: &Listing, tally: &Tally<'_>) ->
     Ok(())
 }
 
-/// How many were made. What is refused is a problem of its own, and its name among the `refused`.
+/// Applies the changes, and returns the number of entries created. Each refusal is reported as a problem, and its name
+/// is added to `refused`.
 async fn put(
     admin: &AdminClient,
     changes: Vec<DirectoryChange>,
@@ -397,7 +400,7 @@ fn dkim_key(key: &DkimKey) -> admin::DkimKey {
     }
 }
 
-/// One that is locked has nobody to send to, and nobody can post to it or join it.
+/// A locked list has no members, and nobody can post to it or join it.
 fn put_list(record: &ListRecord, revision: String, archive: bool, locked: bool) -> DirectoryChange {
     let member = |member: &ListMember| admin::ListMember {
         address: member.address.to_string(),
@@ -501,13 +504,13 @@ mod tests {
         }
     }
 
-    /// A domain as the mailnodes have it by now.
+    /// A domain in the mailnodes' current directory.
     fn domain(domain: &str, aliases: &[&str], revision: &str) -> DomainEntry {
         let aliases = aliases.iter().map(|alias| (*alias).to_owned()).collect();
         DomainEntry { domain: domain.to_owned(), aliases, revision: revision.to_owned(), mailboxes: 0 }
     }
 
-    /// Leaves out what is another's, and answers what is told of it.
+    /// Skips the entries of other namespaces, and returns the reported problems.
     fn leave(parts: &mut Parts, listing: &Listing) -> Vec<String> {
         let tell = |_: RestoreProgress| {};
         let tally = Tally::new(&tell, parts);
@@ -521,7 +524,7 @@ mod tests {
         names.iter().map(|name| name.parse().unwrap()).collect()
     }
 
-    /// How many domains, with their keys, and mailboxes come back.
+    /// The numbers of domains, key sets and mailboxes that remain to be restored.
     fn left(parts: &Parts) -> [usize; 3] {
         [parts.domains.len(), parts.keys.len(), parts.mailboxes.len()]
     }
@@ -598,7 +601,7 @@ mod tests {
         let record = parts.mailboxes[0].record.as_ref().unwrap();
         let aliases: Vec<_> = aliases.chain(record.aliases.iter().map(ToString::to_string)).collect();
         assert_eq!(aliases, ["own.org", "also@x.org"]);
-        // The next run finds them made, and has nothing to say.
+        // The next run finds that they exist, and reports nothing.
         listing.put_domain(domain("x.org", &["own.org"], "restored@a"));
         let entry = MailboxEntry { revision: "restored@a".to_owned(), ..MailboxEntry::default() };
         listing.mailboxes.insert("m@x.org".to_owned(), entry);

@@ -1,7 +1,7 @@
 //! Restores the ACL entries that users had set.
 //!
-//! It follows the mail, which creates the folders. Ids differ in the target, so folders are sent by name and UIDVALIDITY,
-//! and grantees by address. A copy into another mailbox or under a prefix is shared with nobody.
+//! It follows the mail, which creates the folders. Ids differ in the target, so folders are sent by name and
+//! UIDVALIDITY, and grantees by address. A copy into another mailbox or under a prefix is shared with nobody.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 

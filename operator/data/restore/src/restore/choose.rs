@@ -1,4 +1,4 @@
-//! Which backup a restore is made from.
+//! Selects the backup to restore from.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use super::{RestoreError, RestoreRequest, Until, Which};
 /// Unreadable backups that are named; more are counted.
 const MAX_NAMED: usize = 5;
 
-/// What a restore is made from.
+/// The selected backup and point in time.
 pub(super) struct Choice {
     pub(super) manifest: Manifest,
-    /// The instant up to which the archive is applied on top; none: it is not.
+    /// The instant up to which the archive is replayed; `None` uses the backup alone.
     pub(super) until: Option<Timestamp>,
-    /// Newer backups that cannot be read, and why, where the newest was asked for.
+    /// If the newest backup was requested: the newer ones that cannot be read, with the reasons.
     pub(super) skipped: Vec<String>,
 }
 
@@ -56,7 +56,7 @@ async fn select(
     }
     let (listing, named) = (repository.list().await?, request.cluster.as_deref());
     let of_cluster = match request.until {
-        // The new cluster of a lost one's name has an archive as well, in which there is next to nothing.
+        // A new cluster with the lost one's name has an archive too, which is nearly empty.
         Some(Until::Latest) => of_one_founding(&listing.backups, named)?,
         _ => of_one_cluster(&listing.backups, named)?,
     };
@@ -96,7 +96,7 @@ fn none_of(cluster: Option<&str>, unreadable: &[Unreadable]) -> RestoreError {
     RestoreError::NoBackup(of + &unreadable)
 }
 
-/// Backups that are newer and cannot be read, the newest first. Of which cluster they are nobody can tell.
+/// The newer backups that cannot be read, newest first. Their cluster is unknown.
 fn unreadable_since(unreadable: &[Unreadable], newest: Option<&BackupId>) -> Vec<String> {
     let newest = newest.map(ToString::to_string).unwrap_or_default();
     // Names begin with the time.
@@ -107,7 +107,7 @@ fn unreadable_since(unreadable: &[Unreadable], newest: Option<&BackupId>) -> Vec
     named.chain((more > 0).then(|| format!("and {more} more"))).collect()
 }
 
-/// Each founding of a cluster has an archive of its own: the newest that reaches the instant.
+/// Each incarnation of a cluster has its own archive. Selects a backup of the newest one that reaches the instant.
 async fn for_instant(
     repository: &Repository,
     backups: &[&BackupInfo],
@@ -133,8 +133,8 @@ async fn for_instant(
     Err(RepositoryError::OutsideWindow { asked: until, windows: all, backup: newest }.into())
 }
 
-/// The backups of the cluster that is named, or of the only one that there is; newest first. Those that were founded one
-/// after the other under one name are one cluster here.
+/// The backups of the named cluster, or of the only one, newest first. Successive incarnations with the same name count
+/// as one cluster.
 pub(crate) fn of_one_cluster<'b>(
     backups: &'b [BackupInfo],
     named: Option<&str>,
@@ -146,7 +146,8 @@ pub(crate) fn of_one_cluster<'b>(
     only(backups.iter().rev().filter(is_named).collect(), |info| Cluster::name_in(&info.cluster.uid))
 }
 
-/// The same, of one founding: what removes backups must not count those of the cluster that was lost, and each has an archive of its own.
+/// The backups of one incarnation of the named cluster, or of the only one, newest first. Pruning must not count those
+/// of a lost predecessor, and each incarnation has its own archive.
 pub fn of_one_founding<'b>(
     backups: &'b [BackupInfo],
     named: Option<&str>,
@@ -157,7 +158,7 @@ pub fn of_one_founding<'b>(
     only(found, |info| info.cluster.uid.as_str())
 }
 
-/// `found`, which is ordered newest first, when all are of the same.
+/// Returns `found`, which is ordered newest first, if `of` is the same for all.
 fn only(found: Vec<&BackupInfo>, of: fn(&BackupInfo) -> &str) -> Result<Vec<&BackupInfo>, RestoreError> {
     let mut newest: BTreeMap<&str, &BackupInfo> = BTreeMap::new();
     for info in &found {

@@ -1,5 +1,5 @@
-//! Mail into a living cluster: one stream for each mailbox, begun again at another node when it breaks. What is there is
-//! found by the nodes, so that nothing is put twice. What cannot come back under the UIDs that it had follows in a second one.
+//! Restores mail into a running cluster, with one stream per mailbox. A broken stream restarts on another node, and the
+//! nodes skip the messages that they already have. Messages that cannot keep their UIDs follow in a second stream.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -22,27 +22,27 @@ use super::{
     missing::{self, Mark, Missing, Sought},
     retry::RetryBudget,
     scope::Part,
-    verify::{Expected, Message, Print, flags_hash, tell_unmet, verify},
+    verify::{Expected, Message, Print, flags_hash, report_not_found, verify},
     walk::{self, Ahead, Item},
 };
 
-/// Items on their way to the node.
-const UNSENT: usize = 16;
+/// Items that may be queued for the node.
+const SEND_QUEUE: usize = 16;
 /// Bytes of a body in one item.
 const PIECE: usize = 512 << 10;
-/// What was put is read back and compared whenever it comes to so many bytes. The stream waits meanwhile, which a node bears for five
-/// minutes, also where a network is slow.
+/// Restored messages are read back and compared in batches of this many bytes. The stream pauses meanwhile, and a node
+/// tolerates that for five minutes, which must suffice on a slow network.
 const COMPARED_AT_ONCE: u64 = 128 << 20;
-/// So many more count for each message: some fifty are remembered of it until then.
-const MORE_OF_EACH: u64 = 3 << 10;
+/// Bytes added to each message's size, which bounds the length of a batch: each entry takes about 50 bytes of memory.
+const MESSAGE_OVERHEAD: u64 = 3 << 10;
 
 /// Why a stream ended too early.
 enum Broken {
-    /// It is begun again.
+    /// The stream can be retried.
     Again(String),
-    /// It is of no use for this mailbox.
+    /// This mailbox cannot be restored.
     Mailbox(String),
-    /// For the whole restore.
+    /// The whole restore fails.
     Restore(RestoreError),
 }
 
@@ -55,33 +55,34 @@ impl From<ImportFailure> for Broken {
     }
 }
 
-/// What is sent of a mailbox, and how.
+/// Which messages a stream sends, and with which UIDs.
 enum Pass {
-    /// All that is asked for, under the UIDs that it had.
-    AsItWas,
-    /// What that left out, under new UIDs. The bytes name this run: what it sends twice is put once.
-    Anew(Arc<Missing>, [u8; 16]),
+    /// All requested messages, under their original UIDs.
+    OriginalUids,
+    /// Those that the first pass left out, under new UIDs. The bytes identify this run, so that a message that it sends
+    /// twice is stored once.
+    NewUids(Arc<Missing>, [u8; 16]),
 }
 
-/// What is known of one pass over all attempts.
+/// The state of one pass, kept across its attempts.
 #[derive(Default)]
-struct Journey {
-    /// Messages that were told in the progress.
-    told: u64,
+struct PassState {
+    /// Messages that have been reported as progress.
+    reported: u64,
     /// Messages that were added by earlier attempts.
     added_before: u64,
     /// Messages that were compared, from the first one on.
     compared: u64,
-    /// Of these, what was not there any more.
+    /// The compared messages that were not found.
     unmet: Sought,
-    /// What is to be found when the others are read back; nothing where they are not.
+    /// The messages that remain to be compared; empty without verification.
     expected: Expected,
-    /// What could not be put back as it was.
+    /// The messages that could not keep their UIDs.
     missing: Missing,
 }
 
-/// Restores what is wanted of one mailbox. What goes wrong with it alone is a problem and no error. Of a cluster that `was_lost`, folders that
-/// got mail before their turn have their UIDs back all the same.
+/// Restores the requested part of one mailbox. A failure of this mailbox alone is reported as a problem, not as an
+/// error. If the cluster `was_lost`, folders get their UIDs back even if they have received mail in the meantime.
 pub(super) async fn restore_mailbox(
     admin: &AdminClient,
     store: &Store,
@@ -100,20 +101,20 @@ pub(super) async fn restore_mailbox(
     let mailbox = Mailbox { admin, store, part, request, was_lost, ahead, tally };
     let (missing, mut unmet) = match part.is_another() {
         true => (missing::everything(store, part, request).await?, Sought::default()),
-        false => match mailbox.pass(&Pass::AsItWas).await? {
-            Some(journey) => (journey.missing, journey.unmet),
+        false => match mailbox.pass(&Pass::OriginalUids).await? {
+            Some(pass_state) => (pass_state.missing, pass_state.unmet),
             None => return Ok(()),
         },
     };
     let Some(more) = mailbox.add_missing(missing).await? else { return Ok(()) };
     unmet.extend(more);
-    tell_unmet(admin, store, part, request, unmet, tally).await?;
+    report_not_found(admin, store, part, request, unmet, tally).await?;
     data.restore(part, tally).await?;
     tally.mailbox_done();
     Ok(())
 }
 
-/// A mailbox on its way.
+/// A mailbox that is being restored.
 #[derive(Clone, Copy)]
 pub(super) struct Mailbox<'a, 'p> {
     pub(super) admin: &'a AdminClient,
@@ -126,8 +127,8 @@ pub(super) struct Mailbox<'a, 'p> {
 }
 
 impl Mailbox<'_, '_> {
-    /// Adds those of the messages that the mailbox lacks, under new UIDs. Returns what verification did not find; `None`
-    /// after a problem with the whole mailbox.
+    /// Adds those of the messages that the mailbox lacks, under new UIDs. Returns what verification did not find;
+    /// `None` after a problem with the whole mailbox.
     pub(super) async fn add_missing(self, mut missing: Missing) -> Result<Option<Sought>, RestoreError> {
         let Self { admin, store, part, request, tally, .. } = self;
         if !missing.is_empty() {
@@ -151,29 +152,30 @@ impl Mailbox<'_, '_> {
             if part.is_another() {
                 tally.add(|restored| restored.folders += missing.folders());
             }
-            // Of a whole cluster, what was brought back and deleted since stays deleted: each run is the same one.
+            // Restores of a whole cluster share one run id, so that messages that were restored and then deleted stay
+            // deleted.
             let run = if request.scope == Scope::Cluster { [0; 16] } else { rand::random() };
-            return Ok(self.pass(&Pass::Anew(Arc::new(missing), run)).await?.map(|anew| anew.unmet));
+            return Ok(self.pass(&Pass::NewUids(Arc::new(missing), run)).await?.map(|anew| anew.unmet));
         }
         Ok(Some(Sought::default()))
     }
 
-    /// None when the mailbox takes nothing, which is told.
-    async fn pass(self, pass: &Pass) -> Result<Option<Journey>, RestoreError> {
-        let mut journey = Journey::default();
+    /// Returns `None` if the mailbox cannot be restored, after reporting that as a problem.
+    async fn pass(self, pass: &Pass) -> Result<Option<PassState>, RestoreError> {
+        let mut pass_state = PassState::default();
         let mut retries = RetryBudget::new();
         loop {
-            let state = Mutex::new(State { compared: journey.compared, ..State::default() });
+            let state = Mutex::new(State { compared: pass_state.compared, ..State::default() });
             let attempt = Attempt { mailbox: self, pass, state, answered: Notify::new() };
-            let told = journey.told;
-            match attempt.run(retries.turn(), &mut journey).await {
+            let reported = pass_state.reported;
+            match attempt.run(retries.turn(), &mut pass_state).await {
                 Ok(()) => {
-                    let expected = mem::take(&mut journey.expected);
-                    journey.unmet.extend(self.compare(expected).await?);
-                    return Ok(Some(journey));
+                    let expected = mem::take(&mut pass_state.expected);
+                    pass_state.unmet.extend(self.compare(expected).await?);
+                    return Ok(Some(pass_state));
                 }
                 Err(Broken::Again(reason)) => {
-                    if journey.told > told {
+                    if pass_state.reported > reported {
                         retries.renew();
                     }
                     retries.again(&self.part.to, &reason).await?;
@@ -187,7 +189,7 @@ impl Mailbox<'_, '_> {
         }
     }
 
-    /// Answers what is not there any more.
+    /// Returns the messages that were not found.
     async fn compare(self, expected: Expected) -> Result<Sought, RestoreError> {
         verify(self.admin, &self.part.to, self.request.locked, expected, self.tally).await
     }
@@ -198,7 +200,7 @@ struct Attempt<'a, 'p> {
     mailbox: Mailbox<'a, 'p>,
     pass: &'a Pass,
     state: Mutex<State>,
-    /// Told whenever no message waits for its answer.
+    /// Notified whenever all sent messages have their result.
     answered: Notify,
 }
 
@@ -207,11 +209,11 @@ struct State {
     /// Messages sent so far.
     sent: u64,
     all_sent: bool,
-    /// How many of them were compared, and what the others have of [`COMPARED_AT_ONCE`].
+    /// The number of compared messages, and what the others count towards [`COMPARED_AT_ONCE`].
     compared: u64,
     uncompared: u64,
     unmet: Sought,
-    /// Sent and not answered, by number.
+    /// Sent messages without a result, by number.
     waiting: HashMap<u64, Sent>,
     folders: u64,
     added: u64,
@@ -225,7 +227,7 @@ struct State {
     refused_folders: BTreeMap<String, String>,
     /// Messages that were refused, by folder and reason: how many, and the UID of the first one.
     refused: BTreeMap<(String, String), (u64, u32)>,
-    /// Messages whose bodies cannot be read: as many as are told one by one, and how many more.
+    /// Messages with unreadable bodies: the first ones in detail, and the number of further ones.
     lost: Vec<String>,
     more_lost: u64,
     expected: Expected,
@@ -238,8 +240,8 @@ struct Sent {
 }
 
 impl Attempt<'_, '_> {
-    async fn run(self, turn: usize, journey: &mut Journey) -> Result<(), Broken> {
-        let outcome = self.stream(turn, journey.told).await;
+    async fn run(self, turn: usize, pass_state: &mut PassState) -> Result<(), Broken> {
+        let outcome = self.stream(turn, pass_state.reported).await;
         let Mailbox { part, tally, .. } = self.mailbox;
         let mut state = self.state.into_inner();
         let whole = state.all_sent && state.waiting.is_empty();
@@ -247,36 +249,37 @@ impl Attempt<'_, '_> {
             true => Ok(()),
             false => Err(Broken::Again("the response stream ended early".to_owned())),
         });
-        journey.told = journey.told.max(state.sent - state.waiting.len() as u64);
-        journey.compared = state.compared;
-        journey.unmet.extend(mem::take(&mut state.unmet));
+        pass_state.reported = pass_state.reported.max(state.sent - state.waiting.len() as u64);
+        pass_state.compared = state.compared;
+        pass_state.unmet.extend(mem::take(&mut state.unmet));
         tally.add(|restored| {
             restored.messages += state.added;
             restored.bytes += state.added_bytes;
         });
         if outcome.is_err() {
-            journey.added_before += state.added;
+            pass_state.added_before += state.added;
             return outcome;
         }
         tally.add(|restored| {
-            restored.folders += if matches!(self.pass, Pass::AsItWas) { state.folders } else { 0 };
-            restored.already_there += state.there.saturating_sub(journey.added_before);
+            restored.folders += if matches!(self.pass, Pass::OriginalUids) { state.folders } else { 0 };
+            restored.already_there += state.there.saturating_sub(pass_state.added_before);
             restored.deleted_since += state.deleted_since;
             restored.problem_count += state.more_lost;
         });
         for problem in problems(&part.to, &state) {
             tally.problem(problem);
         }
-        journey.expected = state.expected;
-        journey.missing = state.missing;
+        pass_state.expected = state.expected;
+        pass_state.missing = state.missing;
         Ok(())
     }
 
-    /// Sends and hears until both have come to their end.
-    async fn stream(&self, turn: usize, told: u64) -> Result<(), Broken> {
-        let (send, items) = mpsc::channel(UNSENT);
+    /// Sends the items and receives the results, until both have ended.
+    async fn stream(&self, turn: usize, reported: u64) -> Result<(), Broken> {
+        let (send, items) = mpsc::channel(SEND_QUEUE);
         let waits = || !self.state.lock().waiting.is_empty();
-        let call = self.mailbox.admin.import_mailbox(turn, items, waits, |result| self.take(result, told));
+        let call =
+            self.mailbox.admin.import_mailbox(turn, items, waits, |result| self.take(result, reported));
         let feed = self.feed(send);
         tokio::pin!(call, feed);
         tokio::select! {
@@ -288,20 +291,20 @@ impl Attempt<'_, '_> {
         }
     }
 
-    /// Sends the mailbox. That the node hears no more is no error: its answer tells why.
+    /// Sends the mailbox. It is not an error if the node stops receiving: its response gives the reason.
     async fn feed(&self, send: mpsc::Sender<ImportItem>) -> Result<(), RestoreError> {
         let Mailbox { store, part, request, was_lost, ahead, .. } = self.mailbox;
         let (only, uids) = match self.pass {
-            Pass::AsItWas if request.prefix.is_none() => (None, Uids::Keep),
-            Pass::AsItWas => (None, Uids::OfSource),
-            Pass::Anew(missing, _) => (Some(Arc::clone(missing)), Uids::New),
+            Pass::OriginalUids if request.prefix.is_none() => (None, Uids::Keep),
+            Pass::OriginalUids => (None, Uids::OfSource),
+            Pass::NewUids(missing, _) => (Some(Arc::clone(missing)), Uids::New),
         };
         let mut items = walk::walk(store, part, request, ahead, only);
         let start = import_item::Item::Start(ImportStart { address: part.to.clone() });
-        let mut is_heard = send.send(ImportItem { item: Some(start) }).await.is_ok();
+        let mut is_open = send.send(ImportItem { item: Some(start) }).await.is_ok();
         let (mut folder, mut uid_validity) = (String::new(), UidValidity(0));
         while let Some(item) = items.recv().await
-            && is_heard
+            && is_open
         {
             match item? {
                 Item::Folder(info, name) => {
@@ -309,7 +312,7 @@ impl Attempt<'_, '_> {
                     let wanted = import_folder(&info, &name, request.prefix.is_none(), uids);
                     let wanted = ImportFolder { reclaim: was_lost, ..wanted };
                     (folder, uid_validity) = (name, info.uid_validity);
-                    is_heard = send_one(&send, import_item::Item::Folder(wanted)).await;
+                    is_open = send_one(&send, import_item::Item::Folder(wanted)).await;
                 }
                 Item::Lost(uid, reason) => {
                     let mut state = self.state.lock();
@@ -322,25 +325,25 @@ impl Attempt<'_, '_> {
                 Item::Message(meta, body, _room) => {
                     let is_enough = self.note(&folder, &meta, &body);
                     let source = match self.pass {
-                        Pass::AsItWas => Vec::new(),
-                        Pass::Anew(_, run) => missing::source(run, uid_validity, &meta).to_vec(),
+                        Pass::OriginalUids => Vec::new(),
+                        Pass::NewUids(_, run) => missing::source(run, uid_validity, &meta).to_vec(),
                     };
                     let message = MailMessage { source, ..import_message(&meta) };
-                    is_heard = send_one(&send, import_item::Item::Message(message)).await;
+                    is_open = send_one(&send, import_item::Item::Message(message)).await;
                     for piece in body.chunks(PIECE) {
-                        is_heard = is_heard && send_one(&send, import_item::Item::Body(piece.to_vec())).await;
+                        is_open = is_open && send_one(&send, import_item::Item::Body(piece.to_vec())).await;
                     }
-                    if is_enough && is_heard {
+                    if is_enough && is_open {
                         self.compare().await?;
                     }
                 }
             }
         }
-        self.state.lock().all_sent = is_heard;
+        self.state.lock().all_sent = is_open;
         Ok(())
     }
 
-    /// Compares what was sent since the last time, once all of it is answered.
+    /// Waits for all results, and compares the messages that were sent since the last comparison.
     async fn compare(&self) -> Result<(), RestoreError> {
         while !self.state.lock().waiting.is_empty() {
             self.answered.notified().await;
@@ -353,7 +356,7 @@ impl Attempt<'_, '_> {
         Ok(())
     }
 
-    /// Answers whether it is time to compare what was sent.
+    /// Records a sent message. Returns whether a comparison is due.
     fn note(&self, folder: &str, meta: &MessageMeta, body: &[u8]) -> bool {
         let is_compared = {
             let state = self.state.lock();
@@ -372,11 +375,11 @@ impl Attempt<'_, '_> {
         if !is_compared {
             return false;
         }
-        state.uncompared += u64::from(meta.size) + MORE_OF_EACH;
+        state.uncompared += u64::from(meta.size) + MESSAGE_OVERHEAD;
         state.uncompared >= COMPARED_AT_ONCE
     }
 
-    fn take(&self, result: ImportResult, told: u64) -> Result<(), Broken> {
+    fn take(&self, result: ImportResult, reported: u64) -> Result<(), Broken> {
         match result.result {
             Some(import_result::Result::Folder(folder)) => {
                 let mut state = self.state.lock();
@@ -384,9 +387,9 @@ impl Attempt<'_, '_> {
                     _ if folder.refused.is_empty() => {
                         state.expected.open(folder.name, folder.uid_validity);
                     }
-                    // It may take new UIDs.
-                    Pass::AsItWas => state.missing.refuse(&folder.name),
-                    Pass::Anew(..) => {
+                    // The folder may still accept new UIDs.
+                    Pass::OriginalUids => state.missing.refuse(&folder.name),
+                    Pass::NewUids(..) => {
                         state.refused_folders.insert(folder.name, folder.refused);
                     }
                 }
@@ -394,8 +397,8 @@ impl Attempt<'_, '_> {
             }
             Some(import_result::Result::Message(message)) => {
                 let (answered, size) = self.take_message(message)?;
-                // What an attempt before told already is not told again.
-                if answered > told {
+                // Progress that an earlier attempt reported is not counted again.
+                if answered > reported {
                     self.mailbox.tally.looked_at(1, size);
                 }
                 Ok(())
@@ -404,7 +407,7 @@ impl Attempt<'_, '_> {
         }
     }
 
-    /// Messages answered so far, and the size of this one.
+    /// Returns the number of results so far, and the size of this message.
     fn take_message(&self, message: MessageImported) -> Result<(u64, u64), Broken> {
         let mut state = self.state.lock();
         let sent = state.waiting.remove(&message.number);
@@ -428,9 +431,9 @@ impl Attempt<'_, '_> {
                     state.there += 1;
                 }
             }
-            // A cluster that was lost is in use again while the rest of it comes back, and what people delete stays deleted. Who
-            // asks for less wants to have that back.
-            (Outcome::Gone, Pass::AsItWas) if self.mailbox.request.scope != Scope::Cluster => {
+            // A lost cluster is in use again during its restore, so messages that users delete stay deleted. A narrower
+            // restore is meant to bring deleted messages back.
+            (Outcome::Gone, Pass::OriginalUids) if self.mailbox.request.scope != Scope::Cluster => {
                 state.missing.add(&folder, sent.uid);
             }
             (Outcome::Gone, _) => state.deleted_since += 1,
@@ -447,12 +450,12 @@ impl Attempt<'_, '_> {
     }
 }
 
-/// Whether it is heard.
+/// Returns whether the stream is still open.
 async fn send_one(send: &mpsc::Sender<ImportItem>, item: import_item::Item) -> bool {
     send.send(ImportItem { item: Some(item) }).await.is_ok()
 }
 
-/// One line for what went wrong for the same reason.
+/// Describes the problems, with one line for all that share a reason.
 fn problems(address: &str, state: &State) -> Vec<String> {
     let mut lines: Vec<String> = state.lost.iter().map(|lost| format!("{address}: {lost}")).collect();
     let mut folders: BTreeSet<&String> = state.refused_folders.keys().collect();

@@ -12,7 +12,7 @@ use super::{
     cut::Cut,
     queue,
     scope::Part,
-    verify::{Expected, Message, Print, flags_hash, tell_unmet, verify},
+    verify::{Expected, Message, Print, flags_hash, report_not_found, verify},
     walk::{Ahead, Item, walk},
 };
 
@@ -39,7 +39,7 @@ pub async fn compare(
     let directory = Opened::new(repository, &request).await?;
     let mut parts = directory.parts(&request)?;
     let tally = Tally::new(progress, &parts);
-    directory.tell_damage(&tally);
+    directory.report_damage(&tally);
     let groups = parts.groups(Some(&directory.manifest));
     let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
     drop(directory);
@@ -98,7 +98,7 @@ async fn mailbox(
             return Ok(());
         }
         let unmet = verify(admin, &part.to, true, expected.take(), tally).await?;
-        tell_unmet(admin, store, part, request, unmet, tally).await?;
+        report_not_found(admin, store, part, request, unmet, tally).await?;
     }
     tally.mailbox_done();
     Ok(())

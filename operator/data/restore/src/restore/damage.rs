@@ -1,11 +1,11 @@
-//! What is told of damage in a backup: which object it is, and what is missing for it. Pure.
+//! Describes damage in a backup: the object, and the data that is missing as a result. No I/O.
 
 use std::collections::BTreeSet;
 
 use quorumail_backup::{ArchiveEnd, LoadedBackup, Reached};
 use quorumail_store::Timestamp;
 
-/// What cannot be read of the state and the archive. All parts of a pack that is gone say the same, once.
+/// The unreadable parts of the state and the archive. All blobs of a missing pack yield one message.
 pub(super) fn problems(loaded: &LoadedBackup, until: Option<Timestamp>) -> BTreeSet<String> {
     let mut problems = BTreeSet::new();
     for damage in loaded.damage() {
@@ -30,7 +30,7 @@ pub(super) fn salvage_gaps(end: &ArchiveEnd) -> Vec<String> {
     proven.map(|gap| format!("{gap}, and its mail after that gap is not salvaged; {advice}")).collect()
 }
 
-/// `what` names the object; `reached`: how far the group is.
+/// `what` names the object, and `reached` is the group's position.
 fn problem(what: &str, group: u32, reached: Option<&Reached>, until: Option<Timestamp>) -> String {
     let missing = match group {
         0 => "domains, mailboxes or mailing lists are missing".to_owned(),

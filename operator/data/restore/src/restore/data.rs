@@ -37,7 +37,7 @@ pub(super) struct DataRestore<'a> {
 }
 
 impl DataRestore<'_> {
-    /// What goes wrong with this mailbox alone is a problem and no error.
+    /// A failure of this mailbox alone is reported as a problem, not as an error.
     pub(super) async fn restore(&self, part: &Part, tally: &Tally<'_>) -> Result<(), RestoreError> {
         // The archive of a mailing list has none.
         if part.record.is_none() || self.is_unsupported.load(Relaxed) {
@@ -125,8 +125,8 @@ impl DataRestore<'_> {
     }
 }
 
-/// Appends the later parts of each event and contact to its first, so that it is restored whole or not at all. If `more`
-/// follows, the last one waits in `unfinished`.
+/// Appends the later parts of each event and contact to its first, so that it is restored whole or not at all. If
+/// `more` follows, the last one waits in `unfinished`.
 pub(super) fn join_parts(
     unfinished: &mut Option<StoredRecord>,
     page: Vec<StoredRecord>,

@@ -81,7 +81,7 @@ pub(super) async fn restore(
     let mut progress = *tally.progress.lock();
     progress.mailboxes += deleted.len() as u64;
     let own = Tally {
-        tell: tally.tell,
+        report: tally.report,
         progress: Mutex::new(progress),
         restored: Mutex::default(),
         verified: 0.into(),

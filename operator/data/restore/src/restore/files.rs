@@ -1,7 +1,7 @@
-//! Mail in files: what is restored when there is nothing but the bucket and the key, and what is exported from a living mailbox.
+//! Writes mail to files: for a restore with only the bucket and the key, and for the export of a live mailbox.
 //!
-//! Maildir: a directory for each address. mbox: the mboxrd variant, one file for each folder. Nothing that is there is
-//! overwritten.
+//! The formats are Maildir, with a directory for each address, and mboxrd, with a file for each folder. Existing data
+//! is never overwritten.
 
 use std::{
     fs::{self, File},
@@ -27,12 +27,12 @@ use super::{
 
 /// RFC 4155: the time in the first line of a message.
 const MBOX_TIME: &str = "%a %b %e %H:%M:%S %Y";
-/// Longest name of a file in bytes, without the `.` before a folder of a Maildir or the `.mbox` behind one: file systems take 255.
+/// Longest file name in bytes, without a Maildir folder's leading `.` or the `.mbox` suffix. File systems allow 255.
 const MAX_NAME: usize = 250;
 /// Digits of the hash in a name that was too long.
 const HASH_DIGITS: usize = 32;
 
-/// Which kind of files.
+/// The output format and path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Files {
     /// A Maildir for each address in this directory.
@@ -42,7 +42,7 @@ pub enum Files {
 }
 
 impl Files {
-    /// Writes a mailbox; of an mbox with one folder alone, the path is that of its file.
+    /// Returns a writer for one mailbox. For an mbox with `one_folder`, the path names the file itself.
     pub fn writer(&self, address: &str, one_folder: bool) -> Box<dyn Writer> {
         match self {
             Self::Maildir(dir) => Box::new(Maildir::new(dir.join(file_name(address)))),
@@ -51,10 +51,10 @@ impl Files {
     }
 }
 
-/// Restores into files.
+/// Restores a backup into Maildirs or mboxes, without a cluster.
 ///
 /// # Errors
-/// When nothing more can be done. Single messages that are lost are problems in the answer.
+/// When the restore cannot continue. Single lost messages are reported as problems in the result.
 pub async fn restore_to_files(
     repository: &RepositoryConfig,
     request: &RestoreRequest,
@@ -66,13 +66,13 @@ pub async fn restore_to_files(
     let directory = Opened::new(repository, request).await?;
     let mut parts = directory.parts(request)?;
     let tally = Tally::new(progress, &parts);
-    directory.tell_damage(&tally);
+    directory.report_damage(&tally);
     let groups = parts.groups(None);
     if groups.is_empty() {
         return Ok(tally.finish(&directory, begun, false));
     }
     let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
-    // Its caches are of no use any more.
+    // Frees its caches.
     drop(directory);
     opened.count(&parts, &request.scope, &tally).await?;
     match files {
@@ -82,7 +82,7 @@ pub async fn restore_to_files(
     Ok(tally.finish(&opened, begun, false))
 }
 
-/// Each mailbox message by message, some at a time.
+/// Restores several mailboxes concurrently, each message by message.
 async fn restore_in_order(
     opened: &Opened,
     parts: &Parts,
@@ -112,7 +112,7 @@ async fn restore_in_order(
     Ok(())
 }
 
-/// Writes one item; answers the writer, and whether the item was a folder.
+/// Writes one item. Returns the writer, and whether the item was a folder.
 async fn write(
     mut writer: Box<dyn Writer>,
     item: Item,
@@ -152,9 +152,9 @@ async fn write(
 
 /// Writes one mailbox, folder by folder.
 pub trait Writer: Send {
-    /// The messages that follow are of this folder.
+    /// Starts the folder that the following messages belong to.
     fn folder(&mut self, uid_validity: UidValidity, name: &str) -> Result<(), RestoreError>;
-    /// Whether it was added; it may be there.
+    /// Writes a message, unless it exists already. Returns whether it was added.
     fn message(&mut self, meta: &MessageMeta, body: &Bytes) -> Result<bool, RestoreError>;
     /// Makes everything durable.
     fn end(self: Box<Self>) -> Result<(), RestoreError>;
@@ -169,29 +169,29 @@ pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error
     move |source| RestoreError::Io { action: format!("{action} {}", path.display()), source }
 }
 
-/// A folder's name as a file name that no other has: its levels with `.` between them, as in Maildir++. A dot in a level would
-/// begin another one.
+/// A unique file name for a folder: its levels joined by `.`, as in Maildir++. A dot within a level is escaped.
 fn dotted(name: &str) -> String {
     let levels: Vec<_> = name.split('/').map(|level| escaped(level).replace('.', "%2E")).collect();
     levels.join(".")
 }
 
-/// Of the mbox of a folder, in UTF-8.
+/// The name of a folder's mbox, in UTF-8.
 fn mbox_name(name: &str) -> String {
     shortened(&dotted(name), str::to_owned)
 }
 
-/// Of a folder of a Maildir, in modified UTF-7 (RFC 3501 5.1.3): servers open no other.
+/// The name of a Maildir folder, in modified UTF-7 (RFC 3501 5.1.3), the only form that servers open.
 pub(super) fn maildir_name(name: &str) -> String {
     shortened(&dotted(name), mutf7::encode)
 }
 
-/// An address as a file name that no other has.
+/// A unique file name for an address.
 pub(super) fn file_name(address: &str) -> String {
     shortened(&escaped(address), str::to_owned)
 }
 
-/// A name as it is `written`; of one that is too long for a file its beginning, and a hash of all of it. No other has `%~`.
+/// Encodes a name with `written`. One that is too long is truncated, and gets `%~` and a hash of the whole. No other
+/// name contains `%~`.
 fn shortened(name: &str, written: fn(&str) -> String) -> String {
     let whole = written(name);
     if whole.len() <= MAX_NAME {
@@ -204,7 +204,7 @@ fn shortened(name: &str, written: fn(&str) -> String) -> String {
     format!("{beginning}%~{}", &hash[..HASH_DIGITS])
 }
 
-/// What has a meaning in the names of files is written as `%` and two digits.
+/// Percent-encodes the characters that are special in file names.
 fn escaped(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     for c in name.chars() {
@@ -220,16 +220,16 @@ fn escaped(name: &str) -> String {
 }
 
 struct Mbox {
-    /// Where all folders go.
+    /// The file for all folders, if there is only one.
     one_file: Option<PathBuf>,
     dir: PathBuf,
     out: Option<MboxFile>,
 }
 
-/// An mbox that is only added to. What it holds must be the beginning of what is written, as after a run that was broken off.
+/// An append-only mbox. Its existing content must be a prefix of the output, as after an interrupted run.
 struct MboxFile {
     path: PathBuf,
-    /// What it held, as far as that was not compared yet.
+    /// The existing content that remains to be compared.
     held: io::Take<BufReader<File>>,
     out: BufWriter<File>,
 }
@@ -242,7 +242,7 @@ impl MboxFile {
         Ok(Self { path, held, out: BufWriter::new(out) })
     }
 
-    /// Whether any of it was not there.
+    /// Returns whether any bytes of the message were missing.
     fn add(&mut self, meta: &MessageMeta, body: &[u8]) -> Result<bool, RestoreError> {
         if self.held.limit() == 0 {
             mbox_message(&mut self.out, meta, body).map_err(failed("write", &self.path))?;
@@ -423,7 +423,7 @@ mod tests {
 
     #[test]
     fn names_that_are_too_long_for_a_file_are_cut_and_stay_different() {
-        // As long as IMAP lets them be, and longer with what is written for the dots.
+        // The longest name that IMAP allows, which escaping the dots makes longer still.
         let long = format!("{0}/{0}/{0}/{1}", "ä.".repeat(80), "x".repeat(200));
         let (one, other) = (mbox_name(&format!("{long}1")), mbox_name(&format!("{long}2")));
         assert!(one.len() <= MAX_NAME && one.starts_with("ä%2Eä") && one != other, "{one} {other}");

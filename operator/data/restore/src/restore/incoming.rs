@@ -1,5 +1,5 @@
-//! Mail that comes in while a lost cluster is restored: nobody is refused for good before the accounts are back, and mail that
-//! comes before a folder's turn does not cost the folder its UIDs.
+//! Handles mail that arrives while a lost cluster is restored. No recipient is refused permanently before the accounts
+//! are back, and a folder that receives mail early still gets its UIDs back.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use super::{
     retry::{RetryBudget, with_retries},
 };
 
-/// How long a restore waits until all mailnodes are known to run one version, and how often it looks.
+/// How long a restore waits until all mailnodes are known to run one version, and how often it checks.
 const SAME_VERSION_TIMEOUT: Duration = Duration::from_secs(60);
 const SAME_VERSION_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Waits until the mailnodes do all that their version can, and answers the uid of their cluster. One that has just started learns within
-/// seconds that none of them is older; in the middle of an update, or while one is away, that takes longer than anybody waits here. Then
-/// folders that hold mail already get the old one under new UIDs, what was queued comes back with each restore, and mailboxes that
-/// forwarded keep their mail.
+/// Waits until the mailnodes have enabled all features of their version, and returns the cluster's UID. A node that has
+/// just started learns within seconds that no peer is older. During an update, or while a node is down, the wait times
+/// out. In that case, folders that already hold mail get the old mail under new UIDs, each restore adds the queue
+/// again, and mailboxes that forwarded keep their mail.
 pub(super) async fn wait_for_alike(admin: &AdminClient) -> Result<String, AdminError> {
     const WHAT: &str = "the mailnodes";
     let end = Instant::now() + SAME_VERSION_TIMEOUT;
@@ -38,9 +38,9 @@ pub(super) async fn wait_for_alike(admin: &AdminClient) -> Result<String, AdminE
     }
 }
 
-/// Whether a restore brings back a cluster that was lost: the one that it goes `into`, by its uid, is not the one that the `backup` was
-/// made of. That one has its accounts, and its people meant what they did to their folders. One that was restored stays another, so that
-/// a restore that was interrupted goes on as it began.
+/// Whether a restore rebuilds a lost cluster: the UID of the target, `into`, is not that of the `backup`. The original
+/// cluster still has its accounts, and its users' changes to folders are intentional. A rebuilt cluster keeps its new
+/// UID, so an interrupted restore resumes in the same mode.
 pub(super) fn was_lost(scope: &Scope, backup: &Cluster, into: &str) -> bool {
     *scope == Scope::Cluster && backup.uid != into
 }
@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn only_another_founding_than_that_of_the_backup_was_lost() {
-        // As in Kubernetes and in `quorumail dev`; 0 is one from before there were foundings.
+        // The names in Kubernetes and in `quorumail dev`. Founding number 0 marks a cluster that predates those
+        // numbers.
         for name in ["mail/main", "dev-00000000000000a1"] {
             for founding in [0, 7] {
                 let uid = Cluster::uid_of(name, founding);

@@ -1,5 +1,5 @@
-//! What mailing lists know besides their records: who joined or left by mail, whose mail came back, and messages on their way.
-//! Those come back waiting for a moderator, so that a restore never sends old mail a second time unasked.
+//! Restores the runtime state of mailing lists: subscriptions made or ended by mail, bounces, and pending posts. Posts
+//! are restored as held for moderation, so that a restore never resends old mail without approval.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -16,10 +16,10 @@ use super::{RestoreError, RestoreRequest, Tally, cut::Cut, queue, retry::with_re
 
 /// Addresses in one call.
 const ADDRESSES: usize = 1000;
-/// Why a message waits that was on its way to the members.
+/// The hold reason of a post that was being distributed.
 const WAS_SENT: &str = "it was on its way to the members when it was backed up, and some may have it";
 
-/// Puts back what the lists know.
+/// Restores the members and pending posts of these lists.
 pub(super) async fn restore(
     client: &AdminClient,
     store: &Store,
@@ -27,7 +27,7 @@ pub(super) async fn restore(
     request: &RestoreRequest,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
-    // Who joined would be sent to.
+    // Subscribers would receive mail from a locked list.
     for list in lists.iter().filter(|_| !request.locked) {
         restore_members(client, store, list, tally).await?;
     }
@@ -65,7 +65,7 @@ async fn restore_members(
     send_members(client, list, &store.directory().current_subscribers(list, found), tally).await
 }
 
-/// Adds those of the addresses that the list knows nothing of.
+/// Adds the addresses that the list has no record of.
 pub(super) async fn send_members(
     client: &AdminClient,
     list: &ListRecord,
@@ -106,7 +106,7 @@ async fn restore_posts(
         if cut.at.is_some() && matches!(post.state, PostState::Expanding(_)) {
             post.state = PostState::Held(ListPost::FAILOVER_HOLD.to_owned());
         }
-        // Of a list that was deleted, or is not meant.
+        // Its list was deleted, or is out of scope.
         let Some(list) = lists.get(&post.list) else { continue };
         let name = format!("message {} to mailing list {}", post.id, list.address);
         let body = match body {
@@ -133,7 +133,7 @@ async fn restore_posts(
     Ok(())
 }
 
-/// Whether a post that was put back waits, with the same content.
+/// Whether a restored post is held, with the same content.
 async fn is_there(
     client: &AdminClient,
     list: &ListRecord,

@@ -1,9 +1,9 @@
-//! Maildirs that mail is written into: folders as in Maildir++ (`.Projects.2026` beside `cur`), flags in the names of the files,
-//! keywords in `dovecot-keywords` as Dovecot keeps them, the internal date as the file's time. A message that is there already,
-//! under whatever flags, is left alone.
+//! Writes Maildirs: folders as in Maildir++ (`.Projects.2026` next to `cur`), flags in the file names, keywords in
+//! Dovecot's `dovecot-keywords`, and the internal date as the modification time. An existing message is left alone,
+//! whatever its flags.
 //!
-//! What is written lies under `tmp` until it is on the disk, and then gets its name: so one that has its name is whole, whatever
-//! happens, and need not be written again.
+//! A message stays under `tmp` until it is synced, and is then renamed. A file with its final name is therefore
+//! complete even after a crash, and need not be written again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,29 +30,30 @@ use super::{
     files::{Writer, failed, maildir_name},
 };
 
-/// The file of a folder's keywords: of each its number and itself.
+/// The file that lists a folder's keywords, each with its number.
 const KEYWORDS: &str = "dovecot-keywords";
 /// Letters in the name of a file, in their order there: those of flags, then those of keywords.
 const LETTERS: &str = "DFRSTabcdefghijklmnopqrstuvwxyz";
-/// Of them, the letter of the first keyword.
+/// The index in [`LETTERS`] of the first keyword.
 const FIRST_KEYWORD: usize = 5;
 /// Most keywords that a folder's file names may carry: one for each of the letters a to z.
 const MAX_KEYWORDS: usize = LETTERS.len() - FIRST_KEYWORD;
-/// For so many messages, or bytes of them, it pays to wait for the disk; those that came meanwhile are the next.
+/// A sync is worthwhile for this many messages or bytes. Those that are written meanwhile form the next batch.
 const NAMED_AT_ONCE: usize = 1000;
 const NAMED_BYTES: u64 = 32 << 20;
-/// Messages that are written and have no names yet. Whoever writes more waits.
+/// Written messages that may wait for their rename. Further writers block.
 const MAX_UNNAMED: usize = 1 << 13;
-/// Messages of a folder that are known to be there at a time, some forty bytes each; the folder is read again for the next ones.
+/// How many of a folder's existing messages are held in memory, at about 40 bytes each. The folder is read again for
+/// the next ones.
 const KNOWN_AT_ONCE: usize = 250_000;
 
-/// A folder that takes messages.
+/// A Maildir folder that is open for writing.
 pub(super) struct Folder {
     place: Arc<Place>,
-    /// Which of its messages were there.
-    there: There,
+    /// The messages that it already had.
+    existing: Existing,
     keywords: Vec<String>,
-    /// There are some that its file does not have.
+    /// Whether `keywords` has entries that the file lacks.
     has_new_keywords: bool,
 }
 
@@ -70,7 +71,7 @@ pub(super) struct Entry {
     letters: Letters,
 }
 
-/// Those of [`LETTERS`] whose bits are set, the lowest for the first.
+/// A bit set of [`LETTERS`]; the lowest bit is the first letter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Letters(u32);
 
@@ -81,42 +82,42 @@ impl fmt::Display for Letters {
     }
 }
 
-/// UIDs and seconds in the names of messages that are there, from one UID on and before another.
+/// The UIDs and timestamps of the existing messages in one range of UIDs.
 #[derive(Debug, Default)]
-struct There {
+struct Existing {
     known: BTreeSet<(u32, i64)>,
-    /// None when these are the last.
+    /// The exclusive end of the range; `None` for the last range.
     next: Option<u32>,
 }
 
-impl There {
-    /// Those from a UID on, and no more than `most` unless they all have this one.
+impl Existing {
+    /// Reads up to `most` entries, starting at UID `from`. There may be more if all of them have that UID.
     fn read(place: &Place, from: u32, most: usize) -> Result<Self, RestoreError> {
-        let mut there = Self::default();
+        let mut existing = Self::default();
         for part in ["cur", "new"] {
             let part = place.path.join(part);
             for entry in fs::read_dir(&part).map_err(failed("read", &part))? {
                 let name = entry.map_err(failed("read", &part))?.file_name();
                 let found = name.to_str().and_then(|name| named(name, place.uid_validity));
                 let is_next =
-                    |(uid, _): &(u32, i64)| *uid >= from && there.next.is_none_or(|next| *uid < next);
-                there.known.extend(found.filter(is_next));
-                if there.known.len() > most
-                    && let Some((last, _)) = there.known.last().copied()
+                    |(uid, _): &(u32, i64)| *uid >= from && existing.next.is_none_or(|next| *uid < next);
+                existing.known.extend(found.filter(is_next));
+                if existing.known.len() > most
+                    && let Some((last, _)) = existing.known.last().copied()
                     && last > from
                 {
-                    // All of one UID stay together.
-                    drop(there.known.split_off(&(last, i64::MIN)));
-                    there.next = Some(last);
+                    // Entries with the same UID stay together.
+                    drop(existing.known.split_off(&(last, i64::MIN)));
+                    existing.next = Some(last);
                 }
             }
         }
-        Ok(there)
+        Ok(existing)
     }
 }
 
 impl Folder {
-    /// A folder of the mailbox in this directory; it is made when it is not there.
+    /// Opens a folder of the Maildir at `mailbox`, and creates it if necessary.
     pub(super) fn open(
         mailbox: &Path,
         name: &str,
@@ -140,22 +141,23 @@ impl Folder {
         let keywords = known.lines().filter_map(|line| line.split_once(' ')).map(|(_, word)| word.to_owned());
         let keywords = keywords.collect();
         let place = Arc::new(Place { path, uid_validity: uid_validity.0 });
-        let there = There::read(&place, 0, KNOWN_AT_ONCE)?;
-        Ok(Self { place, there, keywords, has_new_keywords: false })
+        let existing = Existing::read(&place, 0, KNOWN_AT_ONCE)?;
+        Ok(Self { place, existing, keywords, has_new_keywords: false })
     }
 
-    /// Whether it is known if this message is there.
+    /// Whether the loaded range of existing messages covers this UID.
     pub(super) fn knows(&self, uid: Uid) -> bool {
-        self.there.next.is_none_or(|next| uid.0 < next)
+        self.existing.next.is_none_or(|next| uid.0 < next)
     }
 
-    /// Finds out which messages are there from this one on: to be called when it is not known. Those before are not asked for again.
+    /// Loads the existing messages from this UID on. Call it when [`Folder::knows`] returns false; lower UIDs must not
+    /// be queried afterwards.
     pub(super) fn look_from(&mut self, uid: Uid) -> Result<(), RestoreError> {
-        self.there = There::read(&self.place, uid.0, KNOWN_AT_ONCE)?;
+        self.existing = Existing::read(&self.place, uid.0, KNOWN_AT_ONCE)?;
         Ok(())
     }
 
-    /// What is to be written for a message that it [`knows`](Folder::knows); none when it is there.
+    /// The entry to write for a message that it [`knows`](Folder::knows), or `None` if the message exists.
     pub(super) fn lacks(&mut self, meta: &MessageMeta) -> Option<Entry> {
         let mut entry = Entry {
             folder: Arc::clone(&self.place),
@@ -163,7 +165,7 @@ impl Folder {
             uid: meta.uid.0,
             letters: Letters::default(),
         };
-        if self.there.known.contains(&(entry.uid, entry.date)) {
+        if self.existing.known.contains(&(entry.uid, entry.date)) {
             return None;
         }
         for flag in &meta.flags {
@@ -180,7 +182,7 @@ impl Folder {
         Some(entry)
     }
 
-    /// Its number; none when the folder has more keywords than there are letters.
+    /// The keyword's number; `None` if the folder has more keywords than there are letters.
     fn keyword(&mut self, keyword: &str) -> Option<usize> {
         let known = self.keywords.iter().position(|known| known.eq_ignore_ascii_case(keyword));
         if known.is_none() && self.keywords.len() < MAX_KEYWORDS {
@@ -191,8 +193,8 @@ impl Folder {
         known.filter(|number| *number < MAX_KEYWORDS)
     }
 
-    /// To be called before messages that have new keywords are written: nobody would know what their letters mean. What it writes takes the
-    /// place of what was there when it is whole, for messages that are there need that.
+    /// Call this before writing messages with new keywords, whose letters would otherwise be meaningless. The file is
+    /// replaced atomically, because the existing messages depend on it.
     pub(super) fn save_keywords(&mut self) -> Result<(), RestoreError> {
         if !self.has_new_keywords {
             return Ok(());
@@ -204,7 +206,7 @@ impl Folder {
         let write = || -> io::Result<()> {
             let mut file = File::create(&temporary)?;
             file.write_all(lines.as_bytes())?;
-            // There may be many folders, and new ones have no messages yet that could lose it.
+            // Skip the sync for new folders: there may be many, and none has messages that depend on the file yet.
             if path.exists() {
                 file.sync_all()?;
             }
@@ -221,7 +223,7 @@ fn message_name(seconds: i64, uid_validity: u32, uid: u32) -> String {
     format!("{seconds}.V{uid_validity}U{uid}.quorumail")
 }
 
-/// UID and seconds in the name of a file, when it is that of a message of this folder.
+/// Parses the UID and the timestamp from a file name, if it is that of a restored message of this folder.
 fn named(file: &str, uid_validity: u32) -> Option<(u32, i64)> {
     let name = file.split(':').next()?;
     let (seconds, rest) = name.split_once(".V")?;
@@ -235,7 +237,7 @@ impl Entry {
         self.uid
     }
 
-    /// Begins to write it.
+    /// Creates the temporary file.
     pub(super) fn begin(&self) -> Result<Draft, RestoreError> {
         let name = message_name(self.date, self.folder.uid_validity, self.uid);
         let temporary = self.folder.path.join("tmp").join(&name);
@@ -253,7 +255,7 @@ pub(super) struct Draft {
     written: Written,
 }
 
-/// A message that is written and has not got its name yet.
+/// A written message that has not been renamed yet.
 pub(super) struct Written {
     temporary: PathBuf,
     path: PathBuf,
@@ -266,24 +268,24 @@ impl Draft {
         self.file.write_all(piece).map_err(failed("write", &self.written.path))
     }
 
-    /// It is whole.
+    /// Completes the file by setting its modification time.
     pub(super) fn end(self) -> Result<Written, RestoreError> {
         self.file.set_modified(self.date).map_err(failed("write", &self.written.path))?;
         Ok(self.written)
     }
 
-    /// The rest of it cannot be read.
+    /// Discards a message whose body cannot be read completely.
     pub(super) fn give_up(self) {
-        // What stays under `tmp` is no message, and takes room only.
+        // A file left under `tmp` is not a message, and only wastes space.
         let _ = fs::remove_file(&self.written.temporary);
     }
 }
 
-/// A directory of each file system that is written to, by the number of that; opened before anything was written, so that it hears
-/// of all errors.
+/// One directory for each target file system, by device number. It is opened before any write, so that syncing it
+/// reports all write errors.
 type Disks = Mutex<BTreeMap<u64, Arc<File>>>;
 
-/// Brings messages to the disk and gives them their names, many at a time, while others are written.
+/// Syncs and renames messages in batches, while others are being written.
 pub(super) struct Naming {
     written: SyncSender<Written>,
     disks: Arc<Disks>,
@@ -292,7 +294,7 @@ pub(super) struct Naming {
 
 impl Naming {
     /// # Panics
-    /// When no thread can be made.
+    /// If no thread can be spawned.
     pub(super) fn new() -> Self {
         let (send, written) = sync_channel(MAX_UNNAMED);
         let disks = Arc::new(Disks::default());
@@ -303,7 +305,7 @@ impl Naming {
         Self { written: send, disks, thread }
     }
 
-    /// Messages may come into this directory.
+    /// Registers a directory that messages may be written to.
     fn covers(&self, path: &Path) -> Result<(), RestoreError> {
         let open = || -> io::Result<(u64, File)> {
             let dir = File::open(path)?;
@@ -314,12 +316,12 @@ impl Naming {
         Ok(())
     }
 
-    /// Takes a message; false when it has ended before its time, and [`Naming::end`] says why.
+    /// Queues a message. Returns false if the thread has failed; [`Naming::end`] returns the error.
     pub(super) fn add(&self, message: Written) -> bool {
         self.written.send(message).is_ok()
     }
 
-    /// Blocks until all have their names, and these are on the disk as well.
+    /// Blocks until all messages are renamed, and the renames are synced.
     pub(super) fn end(self) -> Result<(), RestoreError> {
         drop(self.written);
         self.thread.join().unwrap_or_else(|panic| resume_unwind(panic))
@@ -342,7 +344,7 @@ fn name_all(written: &Receiver<Written>, disks: &Disks) -> Result<(), RestoreErr
     }
 }
 
-/// Those that get their names together; none at the end.
+/// The next batch to rename; empty at the end.
 fn take_written(written: &Receiver<Written>) -> Vec<Written> {
     let (mut taken, mut bytes) = (Vec::new(), 0);
     while taken.len() < NAMED_AT_ONCE && bytes < NAMED_BYTES {
@@ -354,7 +356,7 @@ fn take_written(written: &Receiver<Written>) -> Vec<Written> {
     taken
 }
 
-/// Brings files and directories to the disk: with one call for each file system where the system has that.
+/// Syncs files and directories, with one call per file system where the operating system supports that.
 #[cfg(target_os = "linux")]
 fn sync<'p>(disks: &Disks, _: impl Iterator<Item = &'p Path>) -> Result<(), RestoreError> {
     let disks: Vec<Arc<File>> = disks.lock().values().cloned().collect();
@@ -369,7 +371,7 @@ fn sync<'p>(disks: &Disks, _: impl Iterator<Item = &'p Path>) -> Result<(), Rest
 
 #[cfg(not(target_os = "linux"))]
 fn sync<'p>(_: &Disks, changed: impl Iterator<Item = &'p Path>) -> Result<(), RestoreError> {
-    // Many are of the same directory.
+    // Many paths name the same directory.
     let changed: std::collections::BTreeSet<&Path> = changed.collect();
     changed
         .into_iter()
@@ -464,7 +466,7 @@ mod tests {
         assert_eq!(fs::read_to_string(dir.path().join(KEYWORDS)).unwrap(), "0 $Forwarded\n");
         assert_eq!(names(&dir.path().join(".A%2Eb.2026/cur")), ["1600000000.V7U2.quorumail:2,"]);
 
-        // Read in the meantime: it stays as it is.
+        // A client has read the message since, and it is left unchanged.
         fs::rename(&path, cur.join("1600000000.V7U1.quorumail:2,S")).unwrap();
         assert!(!fill());
         assert_eq!(names(&cur), ["1600000000.V7U1.quorumail:2,S"]);
@@ -495,7 +497,7 @@ mod tests {
         }
         let mut all = BTreeSet::new();
         for uid in 1..=20 {
-            // Two of one UID: the folder was lost once, and its UIDs began anew.
+            // Two files with one UID: the folder was once lost, and its UIDs restarted.
             for seconds in [5, 6].into_iter().take(if uid % 3 == 0 { 2 } else { 1 }) {
                 let part = if uid % 2 == 0 { "cur" } else { "new" };
                 fs::write(dir.path().join(part).join(message_name(seconds, 7, uid)), b"").unwrap();
@@ -504,10 +506,10 @@ mod tests {
         }
         let (mut found, mut from) = (BTreeSet::new(), Some(0));
         while let Some(first) = from {
-            let there = There::read(&place, first, 5).unwrap();
-            assert!((1..=5).contains(&there.known.len()), "{there:?}");
-            found.extend(there.known);
-            from = there.next;
+            let existing = Existing::read(&place, first, 5).unwrap();
+            assert!((1..=5).contains(&existing.known.len()), "{existing:?}");
+            found.extend(existing.known);
+            from = existing.next;
         }
         assert_eq!(found, all);
     }

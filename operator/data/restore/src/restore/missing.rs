@@ -1,6 +1,7 @@
-//! What cannot be put back as it was: messages that somebody has deleted or moved since, and those of a folder that holds other mail
-//! by now. They come back under new UIDs, for that of an expunged message may not live again (RFC 9051 2.3.1.1); but those that
-//! are in the mailbox all the same stay where they are: a client has moved them, or a restore has brought them back before.
+//! Handles the messages that cannot keep their UIDs: those deleted or moved since the backup, and those whose folder
+//! now holds other mail. They get new UIDs, because that of an expunged message must not be reused (RFC 9051 2.3.1.1).
+//! Messages that are still in the mailbox, because a client moved them or an earlier restore added them, stay where
+//! they are.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -24,10 +25,10 @@ use super::{
     walk::joined,
 };
 
-/// The special use of the folder in which a message is as good as deleted.
+/// The special use of the folder whose messages count as deleted.
 const TRASH: &str = "Trash";
 
-/// What a message keeps wherever a client moves it.
+/// The attributes of a message that survive a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Mark {
     /// Unix milliseconds.
@@ -41,11 +42,12 @@ impl Mark {
     }
 }
 
-/// Messages that are looked for at a time, some fifty bytes each; but of one date and size all are.
-const SOUGHT: u64 = 250_000;
+/// Messages that are searched for at a time, at about 50 bytes each. Those with the same date and size are always
+/// searched for together.
+const SEARCH_BATCH: u64 = 250_000;
 
-/// Messages that are missing, by the folder that they are to come into and the UID that they had. A mailbox may have millions: of each it
-/// takes two bytes at most, and of neighbours a bit.
+/// The missing messages, by target folder and original UID. A mailbox may have millions: each takes two bytes at most,
+/// and one bit in a dense range.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Missing(BTreeMap<String, Lacking>);
 
@@ -57,7 +59,7 @@ struct Lacking {
 }
 
 impl Missing {
-    /// The folder takes nothing under the UIDs that it had.
+    /// Records that a folder accepts no message under its original UID.
     pub(super) fn refuse(&mut self, folder: &str) {
         self.0.entry(folder.to_owned()).or_default().refused = true;
     }
@@ -70,7 +72,7 @@ impl Missing {
         self.0.entry(folder.to_owned()).or_default().uids.insert(uid);
     }
 
-    /// Whether a folder is to be opened: one that was refused also for itself.
+    /// Whether a folder must be opened. A refused folder must be, even if it lacks no message.
     pub(super) fn has_folder(&self, folder: &str) -> bool {
         self.0.get(folder).is_some_and(|lacking| lacking.refused || !lacking.uids.is_empty())
     }
@@ -94,7 +96,7 @@ impl Missing {
     }
 }
 
-/// A part of the messages that are missing.
+/// One hash bucket of the missing messages.
 #[derive(Debug, Clone, Copy)]
 struct Share {
     number: u64,
@@ -110,11 +112,11 @@ impl Share {
     }
 }
 
-/// Messages that are looked for in a mailbox, and the folders that they are to come into.
+/// Messages to search for in a mailbox, with their target folders.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Sought {
     folders: Vec<SoughtIn>,
-    messages: Vec<One>,
+    messages: Vec<SoughtMessage>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -125,21 +127,21 @@ struct SoughtIn {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct One {
+struct SoughtMessage {
     print: Print,
-    /// Place of its folder.
+    /// The index of its folder.
     folder: u32,
-    /// The UID that it had.
+    /// Its original UID.
     uid: u32,
 }
 
 impl Sought {
-    /// The messages that follow are to come into this folder, which may have `refused` the UIDs that they had.
+    /// Starts the target folder of the following messages, which may have `refused` their original UIDs.
     pub(super) fn open(&mut self, name: String, refused: bool) {
         self.folders.push(SoughtIn { name, refused });
     }
 
-    /// More of the same mailbox.
+    /// Appends more messages of the same mailbox.
     pub(super) fn extend(&mut self, other: Self) {
         let number = |folder: SoughtIn| {
             let known = self.folders.iter().position(|known| known.name == folder.name);
@@ -150,14 +152,15 @@ impl Sought {
         };
         let numbers: Vec<u32> = other.folders.into_iter().map(number).collect();
         let messages = other.messages.into_iter();
-        self.messages.extend(messages.map(|one| One { folder: numbers[one.folder as usize], ..one }));
+        self.messages
+            .extend(messages.map(|one| SoughtMessage { folder: numbers[one.folder as usize], ..one }));
     }
 
     /// # Panics
     /// When no folder is open.
     pub(super) fn add(&mut self, uid: u32, print: Print) {
         let folder = self.folders.len().checked_sub(1).expect("a folder is open") as u32;
-        self.messages.push(One { print, folder, uid });
+        self.messages.push(SoughtMessage { print, folder, uid });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -169,8 +172,8 @@ impl Sought {
     }
 }
 
-/// Everything that is asked for of a mailbox that goes into another one: UIDs say nothing there, as folders of two mailboxes may have
-/// the same UIDVALIDITY.
+/// Selects all requested messages, for a restore into another mailbox. UIDs prove nothing there, because folders of two
+/// mailboxes may have the same UIDVALIDITY.
 pub(super) async fn everything(
     store: &Store,
     part: &Part,
@@ -194,7 +197,7 @@ pub(super) async fn everything(
     Ok(joined(tokio::task::spawn_blocking(read).await)?)
 }
 
-/// Names a message that gets a new UID, so that it comes back once however often it is sent in one `run`.
+/// The idempotency key of a message that gets a new UID: it is stored once, however often one `run` sends it.
 pub(super) fn source(run: &[u8; 16], uid_validity: UidValidity, meta: &MessageMeta) -> [u8; 16] {
     let (uid, date) = (meta.uid.0.to_be_bytes(), meta.internal_date.0.to_be_bytes());
     source_of("restore", &[run, &uid_validity.0.to_be_bytes(), &uid, &date, &meta.size.to_be_bytes()])
@@ -205,16 +208,16 @@ pub(super) fn source(run: &[u8; 16], uid_validity: UidValidity, meta: &MessageMe
 struct Before {
     uid_validity: u32,
     uid_next: u32,
-    /// Whether it is restored now.
-    is_meant: bool,
+    /// Whether it is in the scope of the restore.
+    is_in_scope: bool,
 }
 
-/// Messages that are in the mailbox all the same.
+/// Counts the messages that are still in the mailbox.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Present {
-    /// In the folder that they are to come into.
+    /// In their target folder.
     pub(super) there: u64,
-    /// In another one.
+    /// In another folder.
     pub(super) elsewhere: u64,
 }
 
@@ -225,7 +228,8 @@ pub(super) struct Left {
     pub(super) bytes: u64,
 }
 
-/// Takes out what is in the mailbox all the same; answers how much, and what is left. `Err` with a text: the mailbox cannot be read.
+/// Removes from `missing` the messages that are still in the mailbox, and counts them and the rest. The inner error
+/// says why the mailbox cannot be read.
 pub(super) async fn take_out_present(
     admin: &AdminClient,
     store: &Store,
@@ -234,7 +238,7 @@ pub(super) async fn take_out_present(
     missing: &mut Missing,
 ) -> Result<Result<(Present, Left), String>, RestoreError> {
     let (mut present, mut left) = (Present::default(), Left::default());
-    let shares = missing.len().div_ceil(SOUGHT);
+    let shares = missing.len().div_ceil(SEARCH_BATCH);
     for number in 0..shares {
         let mut sought = read_sought(store, part, request, missing, Share { number, of: shares }).await?;
         let found = match search(admin, store, part, request, &mut sought).await? {
@@ -246,7 +250,7 @@ pub(super) async fn take_out_present(
         left.messages += sought.messages.len() as u64;
         left.bytes += sought.messages.iter().map(|one| one.print.mark.size).sum::<u64>();
         for place in found.places {
-            let One { print, folder, uid } = sought.messages[place];
+            let SoughtMessage { print, folder, uid } = sought.messages[place];
             left.messages -= 1;
             left.bytes -= print.mark.size;
             if let Some(lacking) = missing.0.get_mut(&sought.folders[folder as usize].name) {
@@ -257,7 +261,7 @@ pub(super) async fn take_out_present(
     Ok(Ok((present, left)))
 }
 
-/// What is known of a share of the missing messages.
+/// Reads the fingerprints of one share of the missing messages.
 async fn read_sought(
     store: &Store,
     part: &Part,
@@ -288,7 +292,8 @@ async fn read_sought(
     Ok(joined(tokio::task::spawn_blocking(read).await)?)
 }
 
-/// Tells bodies apart by where they lie. Equal ones may lie in two places, and then count as different: rather a message comes back twice.
+/// Identifies a body by its storage location. Equal bodies in two locations count as different, which at worst restores
+/// a message twice.
 fn content(message: &ExportedMessage<'_>) -> Result<u64, StoreError> {
     match message.body.places() {
         Ok(places) => {
@@ -301,7 +306,7 @@ fn content(message: &ExportedMessage<'_>) -> Result<u64, StoreError> {
     }
 }
 
-/// How many of these messages are in the mailbox all the same. `Err` with a text: the mailbox cannot be read.
+/// Counts those of the messages that are still in the mailbox. The inner error says why the mailbox cannot be read.
 pub(super) async fn look_for(
     admin: &AdminClient,
     store: &Store,
@@ -312,7 +317,7 @@ pub(super) async fn look_for(
     Ok(search(admin, store, part, request, &mut sought).await?.map(|found| found.present))
 }
 
-/// Puts them in order, and looks for them in the mailbox. `Err` with a text: it cannot be read.
+/// Sorts the messages, and searches the mailbox for them. The inner error says why it cannot be read.
 async fn search(
     admin: &AdminClient,
     store: &Store,
@@ -364,15 +369,15 @@ async fn folders_before(
         let before = Before {
             uid_validity: folder.uid_validity.0,
             uid_next: folder.uid_next.0,
-            is_meant: request.scope.has_folder(&folder.name),
+            is_in_scope: request.scope.has_folder(&folder.name),
         };
         (part.target_name(request.prefix.as_deref(), &folder.name), before)
     };
     Ok(folders.into_iter().map(before).collect())
 }
 
-/// The folders that a mailbox has now. Messages of those `before`, if they are still the same, are not looked at. `Err` with a text: the
-/// mailbox cannot be read.
+/// The current folders of a mailbox. The messages of unchanged folders in `before` are skipped. The inner error says
+/// why the mailbox cannot be read.
 pub(super) async fn folders_now(
     admin: &AdminClient,
     address: &str,
@@ -402,7 +407,7 @@ pub(super) async fn folders_now(
     }
 }
 
-/// What folders of the backup are called by now that somebody has renamed since.
+/// The current names of the folders that have been renamed since the backup.
 pub(super) async fn renamed(
     admin: &AdminClient,
     store: &Store,
@@ -416,20 +421,21 @@ pub(super) async fn renamed(
         uid: u32::MAX,
     });
     let known = known.collect();
-    // Why it cannot be read is told when something is to be put into it.
+    // An unreadable mailbox is reported by the import.
     let now = folders_now(admin, &part.to, known).await?.unwrap_or_default();
     Ok(renames(&before, &now))
 }
 
-/// A folder that is renamed keeps its UIDVALIDITY, and its UIDs go on. Many clients delete a folder by moving it into the Trash.
+/// A renamed folder keeps its UIDVALIDITY, and its UIDs continue. Many clients delete a folder by moving it into the
+/// Trash.
 fn renames(before: &HashMap<String, Before>, now: &[MailFolder]) -> BTreeMap<String, String> {
     let trash = now.iter().find(|folder| folder.special_use == TRASH);
     let is_deleted = |folder: &MailFolder| trash.is_some_and(|trash| is_below(&folder.name, &trash.name));
-    let was = only_ones(before.iter().map(|(name, before)| (before.uid_validity, (name, before.uid_next))));
+    let was = unambiguous(before.iter().map(|(name, before)| (before.uid_validity, (name, before.uid_next))));
     let living = now.iter().filter(|folder| !is_deleted(folder));
-    only_ones(living.map(|folder| (folder.uid_validity, folder)))
+    unambiguous(living.map(|folder| (folder.uid_validity, folder)))
         .into_iter()
-        // The name of another one of the backup is that one's.
+        // A name that another folder had in the backup stays with that folder.
         .filter(|(_, folder)| !before.contains_key(&folder.name))
         .filter_map(|(uid_validity, folder)| {
             let (name, uid_next) = was.get(&uid_validity)?;
@@ -438,9 +444,9 @@ fn renames(before: &HashMap<String, Before>, now: &[MailFolder]) -> BTreeMap<Str
         .collect()
 }
 
-/// Folders by their UIDVALIDITY, without those that share one: a restore may have made a folder anew that lived on under another name,
-/// and which of them is meant cannot be told.
-fn only_ones<T>(folders: impl Iterator<Item = (u32, T)>) -> HashMap<u32, T> {
+/// Folders by UIDVALIDITY, without those that share one. A restore may have recreated a folder that lived on under
+/// another name, and then the match is ambiguous.
+fn unambiguous<T>(folders: impl Iterator<Item = (u32, T)>) -> HashMap<u32, T> {
     let mut found = HashMap::new();
     for (uid_validity, folder) in folders {
         found.entry(uid_validity).and_modify(|other| *other = None).or_insert(Some(folder));
@@ -448,41 +454,42 @@ fn only_ones<T>(folders: impl Iterator<Item = (u32, T)>) -> HashMap<u32, T> {
     found.into_iter().filter_map(|(uid_validity, folder)| Some((uid_validity, folder?))).collect()
 }
 
-/// Whether a folder lies in another one.
+/// Whether a folder is a descendant of another.
 fn is_below(folder: &str, above: &str) -> bool {
     folder.strip_prefix(above).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// One of the messages that are sought, or one like it, that the mailbox has.
-struct Met {
-    /// Its place among them.
+/// A message in the mailbox that matches a sought one.
+struct Match {
+    /// The index of the sought message.
     place: u32,
-    /// Whether it lies in the folder that it is to come into.
+    /// Whether it is in the target folder.
     is_there: bool,
 }
 
-/// What is there.
+/// The sought messages that are present.
 struct SearchResult {
-    /// Places among the messages that are sought.
+    /// Their indexes among the sought messages.
     places: Vec<usize>,
     present: Present,
 }
 
-/// Looks for messages among those that the mailbox has.
+/// Matches the messages of a mailbox against the sought ones.
 struct Search<'m> {
     /// By mark, folder and UID.
     sought: &'m Sought,
     before: &'m HashMap<String, Before>,
-    /// Restored beside what is there: only what lies in the folder itself counts.
+    /// Set for a restore under a prefix, where only matches in the target folder count.
     is_beside: bool,
-    /// For each of them, and one behind the last, one from itself on before which there is none that was not met.
+    /// Skip links over matched messages. For each index, and one past the last, all messages from it up to the linked
+    /// index are matched.
     next: Vec<u32>,
-    /// Where it looks now, and which one that is of the folders that something is to come into.
+    /// The folder that is being searched, and its index if it is a target folder.
     folder: MailFolder,
     here: Option<u32>,
-    /// Name of the Trash, once it has looked there.
+    /// The name of the Trash, once the search has reached it.
     trash: Option<String>,
-    met: Vec<Met>,
+    met: Vec<Match>,
 }
 
 impl<'m> Search<'m> {
@@ -492,7 +499,7 @@ impl<'m> Search<'m> {
         Self { sought, before, is_beside, next, folder, here: None, trash: None, met: Vec::new() }
     }
 
-    /// The messages that follow are of this folder. The Trash comes before those that lie in it.
+    /// Starts the folder of the following messages. The Trash precedes its subfolders.
     fn open(&mut self, folder: MailFolder) {
         if folder.special_use == TRASH {
             self.trash = Some(folder.name.clone());
@@ -507,7 +514,7 @@ impl<'m> Search<'m> {
         self.trash.as_ref().is_some_and(|trash| name == trash || is_below(name, trash))
     }
 
-    /// Places of the messages of one date and size; of one folder, where it is given.
+    /// The indexes of the messages with this date and size, optionally in one folder only.
     fn alike(&self, mark: Mark, folder: Option<u32>) -> Range<usize> {
         let sought = &self.sought.messages;
         let from = |folder: u32| sought.partition_point(|one| (one.print.mark, one.folder) < (mark, folder));
@@ -517,11 +524,11 @@ impl<'m> Search<'m> {
         }
     }
 
-    /// The first one of these places that was not met.
+    /// The first unmatched index in a range.
     fn first_left(&mut self, among: Range<usize>) -> Option<usize> {
         let mut place = among.start;
         while self.next[place] as usize != place {
-            // What it leads to may lead on: the way is half as long the next time.
+            // Path halving: the next lookup takes half as many steps.
             self.next[place] = self.next[self.next[place] as usize];
             place = self.next[place] as usize;
         }
@@ -541,26 +548,27 @@ impl<'m> Search<'m> {
         };
         if let Some(place) = place {
             self.next[place] = place as u32 + 1;
-            self.met.push(Met { place: place as u32, is_there: here.is_some() });
+            self.met.push(Match { place: place as u32, is_there: here.is_some() });
         }
     }
 
-    /// What is there. Of different messages of one date and size some may be gone and others
-    /// moved, perhaps away and back: which of them cannot be told, and rather one is there twice than another one is not.
+    /// Returns the messages that are present. Among different messages with the same date and size, some may be deleted
+    /// and others moved, possibly away and back. That is ambiguous, and a duplicate is better than a lost message.
     fn end(mut self) -> SearchResult {
         let mut met = mem::take(&mut self.met);
         met.sort_unstable_by_key(|met| met.place);
         let (mut places, mut present) = (Vec::new(), Present::default());
-        // Those like the last one, and whether they may be different messages.
+        // The messages with the same mark as the previous one, and whether their contents may differ.
         let (mut alike, mut differ) = (0..0, false);
-        for Met { place, is_there } in met {
-            let One { print, folder, .. } = self.sought.messages[place as usize];
+        for Match { place, is_there } in met {
+            let SoughtMessage { print, folder, .. } = self.sought.messages[place as usize];
             if !alike.contains(&(place as usize)) {
                 alike = self.alike(print.mark, None);
-                let is_another = |one: &One| one.print != print || one.print.content == Print::UNREAD;
+                let is_another =
+                    |one: &SoughtMessage| one.print != print || one.print.content == Print::UNREAD;
                 differ = self.sought.messages[alike.clone()].iter().any(is_another);
             }
-            // A restore that was broken off may not have come to other folders.
+            // An interrupted restore may not have reached the other folders.
             let may_be_it = if is_there { self.alike(print.mark, Some(folder)) } else { alike.clone() };
             if differ && self.first_left(may_be_it).is_some() {
                 continue;
@@ -576,11 +584,11 @@ impl<'m> Search<'m> {
         self.here.is_some_and(|here| self.sought.folders[here as usize].refused)
     }
 
-    /// Whether the message was in this folder when it was backed up: then it is itself and no other one.
+    /// Whether the message was in this folder at the time of the backup, so that it cannot be a moved one.
     fn was_there(&self, uid: u32) -> bool {
         self.before.get(&self.folder.name).is_some_and(|before| {
             let has_its_uids =
-                before.uid_validity == self.folder.uid_validity || (before.is_meant && !self.is_refused());
+                before.uid_validity == self.folder.uid_validity || (before.is_in_scope && !self.is_refused());
             has_its_uids && uid < before.uid_next
         })
     }
@@ -594,9 +602,9 @@ mod tests {
     const IT: Print = Print { content: 1, mark: MARK };
 
     fn before() -> HashMap<String, Before> {
-        let folder = |is_meant| Before { uid_validity: 7, uid_next: 10, is_meant };
+        let folder = |is_in_scope| Before { uid_validity: 7, uid_next: 10, is_in_scope };
         [("INBOX", true), ("Projects", false), ("Trash", true)]
-            .map(|(name, is_meant)| (name.to_owned(), folder(is_meant)))
+            .map(|(name, is_in_scope)| (name.to_owned(), folder(is_in_scope)))
             .into()
     }
 
@@ -613,7 +621,7 @@ mod tests {
         sought
     }
 
-    /// Which of these messages count as there when the mailbox has those, as folder, its UIDVALIDITY, and UID.
+    /// The sought messages that count as present. `living` lists the mailbox's messages as folder, UIDVALIDITY and UID.
     fn found(sought: &Sought, is_beside: bool, living: &[(&str, u32, u32)]) -> Vec<(String, u32)> {
         let before = before();
         let mut search = Search::new(sought, &before, is_beside);
@@ -635,7 +643,7 @@ mod tests {
             (("INBOX", 7, 12), true),
             (("Made later", 8, 1), true),
             (("Trash", 7, 12), false),
-            // Copies that were there beside it when it was backed up.
+            // Copies that already existed at the time of the backup.
             (("Projects", 7, 2), false),
             (("INBOX", 7, 2), false),
         ] {
@@ -657,7 +665,7 @@ mod tests {
         assert_eq!(found(&missing, false, &moved).len(), 2);
         let back = [("INBOX", 7, 12), ("INBOX", 7, 13)];
         assert!(found(&missing, false, &back[..1]).is_empty(), "either may have been moved away and back");
-        // A restore that was broken off has put those of one folder, and not come to the next.
+        // An interrupted restore has added the messages of one folder, and not reached the next.
         missing.open("Work".to_owned(), false);
         missing.add(5, Print { content: 3, mark: MARK });
         let put = [("INBOX".to_owned(), 3), ("INBOX".to_owned(), 4)];
@@ -666,7 +674,7 @@ mod tests {
 
     #[test]
     fn a_folder_is_known_under_the_name_that_it_got_since() {
-        let before = |uid_validity| Before { uid_validity, uid_next: 10, is_meant: true };
+        let before = |uid_validity| Before { uid_validity, uid_next: 10, is_in_scope: true };
         let before = HashMap::from([
             ("INBOX".to_owned(), before(1)),
             ("Trash".to_owned(), before(2)),
@@ -681,12 +689,12 @@ mod tests {
         let old = [("INBOX", 1), ("Old", 3), ("Old/2026", 4), ("Projects", 9), ("Trash", 2)];
         assert_eq!(renamed(&old), [to("Projects", "Old"), to("Projects/2026", "Old/2026")]);
         for others in [
-            // As they were, with a copy that an earlier restore has made of one that was renamed.
+            // The original folders, and a copy that an earlier restore made of a renamed one.
             &[("INBOX", 1), ("Old", 3), ("Projects", 3), ("Projects/2026", 4)][..],
-            // Deleted as many clients do it, and as others do it.
+            // Deleted by a move to the Trash, and deleted outright.
             &[("Trash", 2), ("Trash/Projects", 3), ("Trash/Projects/2026", 4)],
             &[("INBOX", 1), ("New", 9)],
-            // What becomes of the one whose name it took could not be told apart.
+            // It has taken the name of another folder in the backup, so the two would be confused.
             &[("Projects", 4)],
             // Such a copy, and the one that was there before, both renamed.
             &[("INBOX", 1), ("Old", 3), ("Older", 3)],

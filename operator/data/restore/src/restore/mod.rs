@@ -1,13 +1,15 @@
-//! Restores: a backup is loaded into a store in a temporary directory, read logically, and put where it is wanted: into a
-//! cluster through the admin services of its mailnodes, or into files.
+//! Restores backups. A backup is loaded into a temporary store, read message by message, and written to files or,
+//! through the mailnodes' admin service, to a cluster.
 //!
-//! Every step can be repeated: accounts that are there are left alone, and a message that is there is not added again, wherever
-//! in its mailbox. So a restore that was interrupted is run again, and goes on. What was deleted since the backup comes back under
-//! new UIDs ([`missing`]); only of a whole cluster does what was restored and deleted since stay deleted.
+//! Every step is idempotent: existing accounts are left alone, and a message that is anywhere in its mailbox is not
+//! added again. An interrupted restore therefore resumes when it is repeated. Messages deleted since the backup get new
+//! UIDs ([`missing`]). Only in the restore of a whole cluster do messages that were restored and then deleted stay
+//! deleted.
 //!
-//! [`choose`] says which backup, [`scope`] what of it goes where, [`walk`] reads; [`accounts`], [`cluster`], [`data`], [`lists`]
-//! and [`queue`] write into a cluster, as long as [`retry`] allows, [`files`] into mboxes and, [`pack_order`], into Maildirs. [`incoming`] is
-//! about mail that comes in meanwhile, [`damage`] about what cannot be read.
+//! [`choose`] selects the backup, [`scope`] maps its contents to their targets, and [`walk`] reads them. [`accounts`],
+//! [`cluster`], [`data`], [`lists`] and [`queue`] write to a cluster, within the limits of [`retry`]. [`files`] writes
+//! mboxes, and [`pack_order`] Maildirs. [`incoming`] handles mail that arrives meanwhile, and [`damage`] describes
+//! unreadable data.
 
 mod accounts;
 mod acl;
@@ -73,10 +75,10 @@ pub use self::{
 
 /// Mailboxes that are restored at a time.
 const MAILBOXES_AT_ONCE: usize = 4;
-/// Problems that are told one by one; more are only counted.
+/// Problems that are listed; more are only counted.
 const MAX_PROBLEMS: usize = 1000;
 
-/// Which backup.
+/// Selects a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Which {
     /// The newest; with a point in time, the newest that was complete then.
@@ -85,48 +87,48 @@ pub enum Which {
     Backup(String),
 }
 
-/// As when everything is to be; needs an archive.
+/// The point in time to restore. It needs a continuous archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Until {
-    /// The newest instant that can be restored: the end of the archive. Where none leads on from the backup, as in the backup.
+    /// The end of the archive, or the backup itself if no archive continues it.
     Latest,
-    /// This one.
+    /// The state at this instant.
     Instant(Timestamp),
 }
 
 /// What is to be restored, and where to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreRequest {
-    /// From which backup.
+    /// The backup to restore from.
     pub which: Which,
-    /// Of which cluster, by name or uid; needed where the repository has backups of several.
+    /// The source cluster, by name or UID. Required if the repository has backups of several.
     pub cluster: Option<String>,
-    /// As everything was at an instant; none: as in the backup.
+    /// The point in time; `None` restores the backup alone.
     pub until: Option<Until>,
-    /// What of it.
+    /// The part of the backup to restore.
     pub scope: Scope,
-    /// Address of another mailbox that takes it, for the scopes mailbox and folder.
+    /// The address of another mailbox to restore into, for the scopes mailbox and folder.
     pub into: Option<String>,
-    /// Folder under which everything comes; none: under the names that it had, with its UIDs.
+    /// A parent for all restored folders. With `None`, they keep their names and UIDs.
     pub prefix: Option<String>,
-    /// Whether domains, mailboxes and mailing lists that are missing are made.
+    /// Whether missing domains, mailboxes and mailing lists are created.
     pub accounts: bool,
-    /// Whether what belonged to a namespace stays that namespace's: what is made is kept for it, and no mail goes to where another one has
-    /// the address by now. Not where namespaces mean nothing, as in `quorumail dev`.
+    /// Whether entries stay with their namespace: created ones are reserved for it, and no mail goes to an address that
+    /// another namespace now has. Off where there are no namespaces, as in `quorumail dev`.
     pub keep_owners: bool,
-    /// Whether those that are made are of no use to anybody: without log-in, without mail in or out, and without a quota that
-    /// could keep mail from coming back; mailing lists have no members. For rehearsals.
+    /// Whether created accounts are locked, for rehearsals: they cannot log in, send or receive, and have no quota that
+    /// could block the restore. Mailing lists have no members.
     pub locked: bool,
-    /// Whether queue entries come back, held. Scope cluster only.
+    /// Whether queue entries are restored, as held. Scope cluster only.
     pub queue: bool,
-    /// Whether every message is read back and compared; of one that was queued, its size and recipients.
+    /// Whether every message is read back and compared; for a queued message, its size and recipients.
     pub verify: bool,
-    /// Where the index of the backup may be put meanwhile; none: where the system has temporary files.
+    /// Where the backup's index is kept meanwhile; by default the system's temporary directory.
     pub scratch: Option<PathBuf>,
 }
 
 impl RestoreRequest {
-    /// Everything of the newest backup, in place.
+    /// A request to restore the whole newest backup in place.
     pub fn everything() -> Self {
         Self {
             which: Which::Latest,
@@ -145,16 +147,16 @@ impl RestoreRequest {
     }
 }
 
-/// How far a restore is.
+/// The progress of a restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RestoreProgress {
     /// Mailboxes that are done.
     pub mailboxes_done: u64,
-    /// All of them.
+    /// All mailboxes to restore.
     pub mailboxes: u64,
-    /// Messages that were looked at.
+    /// Messages that have been processed.
     pub messages: u64,
-    /// Bytes of them.
+    /// Bytes of the processed messages.
     pub bytes: u64,
     /// All messages.
     pub total_messages: u64,
@@ -166,30 +168,30 @@ pub struct RestoreProgress {
 #[derive(Debug, Clone, Default, PartialEq, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Restored {
-    /// From which backup.
+    /// The backup's name.
     pub backup: String,
-    /// As when everything is; none: as in the backup.
+    /// The restored point in time; `None` for the backup alone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<jiff::Timestamp>,
-    /// Domains that were made.
+    /// Domains that were created.
     pub domains: u64,
-    /// Mailboxes that were made.
+    /// Mailboxes that were created.
     pub accounts: u64,
-    /// Mailing lists that were made.
+    /// Mailing lists that were created.
     pub lists: u64,
     /// Mailboxes, and archives of mailing lists, whose mail was restored.
     pub mailboxes: u64,
-    /// Folders that were looked at.
+    /// Folders that were processed.
     pub folders: u64,
     /// Messages that were added.
     pub messages: u64,
-    /// Bytes of them.
+    /// Bytes of the added messages.
     pub bytes: u64,
     /// Messages that were there already.
     pub already_there: u64,
-    /// Messages that somebody has moved to another folder of their mailbox since, where they stay.
+    /// Messages that a user has since moved to another folder, where they stay.
     pub elsewhere: u64,
-    /// Messages that stay deleted: somebody has deleted them since, and a whole cluster was restored.
+    /// Messages that a user has since deleted, and that the restore of a whole cluster leaves deleted.
     pub deleted_since: u64,
     /// Queue entries that were added, held.
     pub queued: u64,
@@ -205,37 +207,37 @@ pub struct Restored {
     pub settings: u64,
     /// Those that were not restored because the mailbox has them with another value.
     pub settings_kept: u64,
-    /// Addresses that joined or left a mailing list by mail, or whose mail came back, and of which the list knew nothing.
+    /// Addresses whose mailing list subscription or bounce state was restored, because the list had no record of them.
     pub remembered: u64,
-    /// Messages that were read back and are equal; none when that was not asked.
+    /// Messages that were read back and are equal; `None` without verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verified: Option<u64>,
     /// How long it took.
     pub seconds: f64,
-    /// What mail of the domains was signed with, of a whole cluster: for whoever keeps those keys. Secret.
+    /// For a whole cluster: the domains' DKIM keys, which the caller may store. Secret.
     #[serde(skip)]
     pub dkim_keys: BTreeMap<Domain, Arc<[DkimKey]>>,
-    /// Its mailboxes as they were, with the hashes of their passwords: for whoever keeps those. Secret.
+    /// The backup's mailbox records with their password hashes, which the caller may store. Secret.
     #[serde(skip)]
     pub records: Vec<Arc<MailboxRecord>>,
-    /// Newer backups that cannot be read, each with its reason; whoever chose the backup says it.
+    /// Newer backups that cannot be read, each with its reason. Set by the caller that chose the backup.
     pub skipped: Vec<String>,
     /// What is not restored, and why.
     pub problems: Vec<String>,
-    /// Number of problems, those that are not told one by one as well.
+    /// The number of problems, including those that are not listed.
     pub problem_count: u64,
 }
 
-/// Why nothing more is restored.
+/// Why a restore cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The repository, the key, or a point in time that it does not reach.
+    /// The repository cannot be opened or read, or does not reach the point in time.
     #[error(transparent)]
     Repository(#[from] RepositoryError),
-    /// The mailnodes do not answer, or refuse.
+    /// The mailnodes do not respond, or refuse a request.
     #[error(transparent)]
     Admin(#[from] AdminError),
-    /// What was loaded cannot be read.
+    /// The loaded backup cannot be read.
     #[error("the backup cannot be read: {0}")]
     Store(#[from] StoreError),
     /// There is nothing to restore from.
@@ -244,20 +246,20 @@ pub enum RestoreError {
     /// Several clusters were backed up to one repository.
     #[error("the repository has backups of several clusters; specify one: {0}")]
     Ambiguous(String),
-    /// The backup does not have it.
+    /// The backup lacks the requested item.
     #[error("backup {backup} has no {what}")]
     NotThere {
-        /// Which backup.
+        /// The backup's name.
         backup: String,
-        /// What was looked for.
+        /// The requested item.
         what: String,
     },
-    /// The backup does not have it, or had it where it is damaged.
+    /// The requested item is absent from the backup, or in a damaged part of it.
     #[error("backup {backup} has no readable {what}: {damage}")]
     NotReadable {
-        /// Which backup.
+        /// The backup's name.
         backup: String,
-        /// What was looked for.
+        /// The requested item.
         what: String,
         /// What is damaged.
         damage: String,
@@ -265,18 +267,18 @@ pub enum RestoreError {
     /// The request contradicts itself.
     #[error("{0}")]
     Request(String),
-    /// The cluster lacks what is needed to put it, or a file is in the way.
+    /// The cluster lacks the target, or a file is in the way.
     #[error("{0}")]
     Target(String),
-    /// The repository stopped answering.
+    /// The repository stopped responding.
     #[error("message bodies can no longer be read from the repository: {0}; run the restore again to resume")]
     Unreadable(String),
-    /// The local disk.
+    /// A local file operation failed.
     #[error("failed to {action}: {source}")]
     Io {
         /// What was attempted.
         action: String,
-        /// The answer.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
@@ -299,7 +301,7 @@ impl RestoreError {
     }
 }
 
-/// A backup that is open for reading. Its index lies in a temporary directory that goes with it.
+/// A backup that is open for reading. Its index is in a temporary directory, which is deleted on drop.
 struct Opened {
     manifest: Manifest,
     end: Option<ReplayEnd>,
@@ -339,23 +341,23 @@ impl Opened {
         &self.manifest.id
     }
 
-    /// What the request means in its directory.
+    /// Resolves the request against the backup's directory.
     fn parts(&self, request: &RestoreRequest) -> Result<Parts, RestoreError> {
         scope::parts(self.store(), self.id(), request).map_err(|error| self.explained(error))
     }
 
-    /// Tells what of these groups cannot be read, and counts what is to come of them.
+    /// Reports damage in the loaded groups, and counts the messages to restore.
     async fn count(&self, parts: &Parts, scope: &Scope, tally: &Tally<'_>) -> Result<(), RestoreError> {
-        self.tell_damage(tally);
+        self.report_damage(tally);
         let counted = walk::count(self.store(), parts, tally, scope, self.id()).await;
         counted.map_err(|error| self.explained(error))
     }
 
-    fn tell_damage(&self, tally: &Tally<'_>) {
+    fn report_damage(&self, tally: &Tally<'_>) {
         damage::problems(&self.loaded, self.until()).into_iter().for_each(|problem| tally.problem(problem));
     }
 
-    /// What is not there may have been in what cannot be read.
+    /// An item that was not found may have been in a damaged part.
     fn explained(&self, error: RestoreError) -> RestoreError {
         match (error, damage::problems(&self.loaded, self.until()).pop_first()) {
             (RestoreError::NotThere { backup, what }, Some(damage)) => {
@@ -373,18 +375,23 @@ fn scratch_directory(parent: Option<&Path>) -> Result<tempfile::TempDir, Restore
     })
 }
 
-/// Adds up what is done, and tells it.
+/// Accumulates the result, and reports progress.
 struct Tally<'p> {
-    tell: &'p (dyn Fn(RestoreProgress) + Send + Sync),
+    report: &'p (dyn Fn(RestoreProgress) + Send + Sync),
     progress: Mutex<RestoreProgress>,
     restored: Mutex<Restored>,
     verified: AtomicU64,
 }
 
 impl<'p> Tally<'p> {
-    fn new(tell: &'p (dyn Fn(RestoreProgress) + Send + Sync), parts: &Parts) -> Self {
+    fn new(report: &'p (dyn Fn(RestoreProgress) + Send + Sync), parts: &Parts) -> Self {
         let progress = RestoreProgress { mailboxes: parts.mailboxes.len() as u64, ..Default::default() };
-        Self { tell, progress: Mutex::new(progress), restored: Mutex::default(), verified: AtomicU64::new(0) }
+        Self {
+            report,
+            progress: Mutex::new(progress),
+            restored: Mutex::default(),
+            verified: AtomicU64::new(0),
+        }
     }
 
     fn expect(&self, messages: u64, bytes: u64) {
@@ -400,7 +407,7 @@ impl<'p> Tally<'p> {
             progress.bytes += bytes;
             *progress
         };
-        (self.tell)(now);
+        (self.report)(now);
     }
 
     fn mailbox_done(&self) {
@@ -410,10 +417,10 @@ impl<'p> Tally<'p> {
             progress.mailboxes_done += 1;
             *progress
         };
-        (self.tell)(now);
+        (self.report)(now);
     }
 
-    /// So many mailboxes are not restored after all.
+    /// Removes skipped mailboxes from the total.
     fn left_out(&self, mailboxes: usize) {
         let mut progress = self.progress.lock();
         progress.mailboxes = progress.mailboxes.saturating_sub(mailboxes as u64);
@@ -445,12 +452,12 @@ impl<'p> Tally<'p> {
     }
 }
 
-/// A backup that was chosen.
+/// The result of selecting a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chosen {
     /// Its name.
     pub backup: BackupId,
-    /// The instant to which the archive leads on from it, or that was asked for; none: everything is as in the backup.
+    /// The requested instant, or the end of the archive; `None` if only the backup is restored.
     pub until: Option<Timestamp>,
     /// Newer ones that cannot be read, each with its reason.
     pub skipped: Vec<String>,
@@ -465,21 +472,21 @@ impl Chosen {
     }
 }
 
-/// Which backup a request means.
+/// Resolves a request to a backup.
 ///
 /// # Errors
-/// When there is none, or it cannot be told which one is meant.
+/// When no backup matches, or the request is ambiguous.
 pub async fn choose(repository: &RepositoryConfig, request: &RestoreRequest) -> Result<Chosen, RestoreError> {
     let repository = Repository::open(repository.clone()).await?;
     let Choice { manifest, until, skipped } = choose::choose(&repository, request).await?;
     Ok(Chosen { backup: manifest.id, until, skipped })
 }
 
-/// Restores into a cluster; `progress` is called as it goes on.
+/// Restores into a cluster, and reports to `progress` as it goes.
 ///
 /// # Errors
-/// When nothing more can be done; what was restored until then stays, and the next run goes on. What lies in single
-/// messages, folders or mailboxes is no error but a problem in the answer.
+/// When the restore cannot continue. Restored data stays, and the next run resumes. Failures of single messages,
+/// folders or mailboxes are reported as problems in the result.
 pub async fn restore(
     admin: &AdminClient,
     repository: &RepositoryConfig,
@@ -493,7 +500,7 @@ pub async fn restore(
     let mut parts = directory.parts(&names.in_backup(request))?;
     let tally = Tally::new(progress, &parts);
     names.apply(&mut parts, request, &tally);
-    directory.tell_damage(&tally);
+    directory.report_damage(&tally);
     let was_lost = if request.scope == Scope::Cluster || request.accounts {
         let cluster = incoming::wait_for_alike(admin).await?;
         incoming::was_lost(&request.scope, &directory.manifest.cluster, &cluster)
@@ -535,7 +542,7 @@ pub async fn restore(
     }
     let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
     let deleted_parts: Vec<_> = parts.mailboxes.extract_if(.., |part| part.is_deleted()).collect();
-    // Its caches are of no use any more.
+    // Frees its caches.
     drop(directory);
     // A cluster that was not lost has all records, in their latest versions.
     if was_lost {
@@ -552,7 +559,7 @@ pub async fn restore(
         is_unsupported: false.into(),
     };
     let mut mailboxes = futures::stream::iter(0..parts.mailboxes.len())
-        // By number: a closure over what is borrowed would keep the whole from being Send.
+        // By index, because a closure that takes a reference would keep the future from being `Send`.
         .map(|number| {
             let part = &parts.mailboxes[number];
             cluster::restore_mailbox(admin, opened.store(), part, request, was_lost, &ahead, &data, &tally)

@@ -1,5 +1,5 @@
-//! Mail into Maildirs in the order in which it lies in the repository, and not mailbox by mailbox: a pack holds what came to many
-//! of them at the same time, and each is read once.
+//! Writes Maildirs in the repository's storage order, instead of mailbox by mailbox. A pack holds the mail that many
+//! mailboxes received at the same time, and this way each pack is read once.
 
 use std::{
     mem,
@@ -26,14 +26,14 @@ use super::{
     walk::joined,
 };
 
-/// Messages that are put in order together, some 200 bytes of memory each. There are the next ones besides those that are written.
+/// Messages in one sorted batch, at about 200 bytes of memory each. The next batch is collected while one is written.
 const SORTED_AT_ONCE: u64 = 1 << 15;
-/// So many are enough when there is nothing else to write.
-const ENOUGH: u64 = 1 << 12;
-/// Threads that read and write messages; as a rule, some of them wait for the repository.
+/// A smaller batch suffices while the writers are idle.
+const MIN_BATCH: u64 = 1 << 12;
+/// Threads that read and write messages. Usually some of them are waiting for the repository.
 const WRITERS: usize = 6;
-/// What was done and is not told yet.
-const UNTOLD: usize = 16;
+/// Progress updates that may be queued.
+const PROGRESS_QUEUE: usize = 16;
 
 /// Restores mailboxes into Maildirs in this directory.
 pub(super) async fn restore(
@@ -43,9 +43,9 @@ pub(super) async fn restore(
     dir: &Path,
     tally: &Tally<'_>,
 ) -> Result<(), RestoreError> {
-    // Those of one partition are in the same packs.
+    // The mailboxes of one partition share packs.
     mailboxes.sort_by_key(|part| part.partition.0);
-    let (tell, mut told) = mpsc::channel(UNTOLD);
+    let (report, mut updates) = mpsc::channel(PROGRESS_QUEUE);
     let work = Work {
         store: opened.store().clone(),
         bodies: opened.loaded.bodies().clone(),
@@ -53,17 +53,17 @@ pub(super) async fn restore(
         scope: request.scope.clone(),
         prefix: request.prefix.clone(),
         dir: dir.to_owned(),
-        tell,
+        report,
         is_idle: AtomicBool::new(true),
     };
     let work = tokio::task::spawn_blocking(move || work.run());
-    while let Some(done) = told.recv().await {
+    while let Some(done) = updates.recv().await {
         done.enter(tally);
     }
     joined(work.await)
 }
 
-/// What was done.
+/// A progress update.
 #[derive(Default)]
 struct Done {
     mailboxes: u64,
@@ -91,9 +91,9 @@ impl Done {
     }
 }
 
-/// Why it ends early.
+/// Why the work ends early.
 enum Stop {
-    /// Nobody waits for it any more, or [`Naming::end`] says why.
+    /// The restore was cancelled, or [`Naming::end`] returns the error.
     Silent,
     Failed(RestoreError),
 }
@@ -119,7 +119,7 @@ struct Message {
     places: Vec<BodyRef>,
 }
 
-/// Messages that are written together, in the order in which they lie, and what else was found with them.
+/// Messages that are written together in storage order, and the progress made while collecting them.
 #[derive(Default)]
 struct Batch {
     messages: Vec<Message>,
@@ -127,13 +127,13 @@ struct Batch {
 }
 
 impl Batch {
-    /// Messages that were looked at for it.
+    /// The messages that were examined for this batch.
     fn found(&self) -> u64 {
         self.messages.len() as u64 + self.done.lost.len() as u64 + self.done.there
     }
 }
 
-/// What goes where.
+/// The inputs that the planner and the writers share.
 struct Work {
     store: Store,
     bodies: LoadedBodies,
@@ -141,8 +141,8 @@ struct Work {
     scope: Scope,
     prefix: Option<String>,
     dir: PathBuf,
-    tell: mpsc::Sender<Done>,
-    /// Nothing is written now.
+    report: mpsc::Sender<Done>,
+    /// Whether the writers are idle.
     is_idle: AtomicBool,
 }
 
@@ -156,7 +156,7 @@ impl Work {
             let written = batches.into_iter().try_for_each(|batch| self.write(batch, &naming));
             written.and(planner.join().unwrap_or_else(|panic| resume_unwind(panic)))
         });
-        // Also after a failure: what is written need not be written again.
+        // Rename even after a failure, so that these messages need not be written again.
         let named = naming.end();
         match ended {
             Err(Stop::Failed(error)) => Err(error),
@@ -164,8 +164,8 @@ impl Work {
         }
     }
 
-    fn tell(&self, done: Done) -> Result<(), Stop> {
-        self.tell.blocking_send(done).map_err(|_| Stop::Silent)
+    fn report(&self, done: Done) -> Result<(), Stop> {
+        self.report.blocking_send(done).map_err(|_| Stop::Silent)
     }
 
     fn lost(&self, mailbox: usize, uid: u32, reason: &str) -> String {
@@ -190,10 +190,10 @@ impl Work {
             ended.try_for_each(|ended| ended.unwrap_or_else(|panic| resume_unwind(panic)))
         })?;
         self.is_idle.store(true, Relaxed);
-        self.tell(done)
+        self.report(done)
     }
 
-    /// One of the threads that write.
+    /// The loop of one writer thread.
     fn write_shares(&self, left: &Mutex<&[Message]>, naming: &Naming) -> Result<(), Stop> {
         loop {
             let share = next_share(left);
@@ -214,7 +214,7 @@ impl Work {
                     Err(reason) => done.lost.push(self.lost(message.mailbox, message.entry.uid(), &reason)),
                 }
             }
-            self.tell(done)?;
+            self.report(done)?;
         }
     }
 }
@@ -229,8 +229,8 @@ fn next_share<'m>(left: &Mutex<&'m [Message]>) -> &'m [Message] {
     share
 }
 
-/// How many of the next messages one thread takes, by the bytes that are stored of each: so many as one request fetches where they
-/// lie side by side, and one at least.
+/// How many of the next messages one thread takes, given their stored sizes: as many as one request fetches if they are
+/// adjacent, and at least one.
 fn at_once(stored: impl Iterator<Item = u64>) -> usize {
     let mut bytes = 0u64;
     let fits = |more: &u64| {
@@ -241,7 +241,7 @@ fn at_once(stored: impl Iterator<Item = u64>) -> usize {
 }
 
 impl Message {
-    /// The inner error tells why its body cannot be read.
+    /// The inner error says why its body cannot be read.
     fn write(&self, bodies: &mut ReadAhead) -> Result<Result<Written, String>, RestoreError> {
         let (mut draft, mut lost) = (self.entry.begin()?, None);
         for piece in bodies.take(self.places.len()) {
@@ -261,7 +261,7 @@ impl Message {
     }
 }
 
-/// Finds what the Maildirs lack, while what it found before is written.
+/// Finds the messages that the Maildirs lack, while the previous batch is written.
 struct Planner<'w> {
     work: &'w Work,
     naming: &'w Naming,
@@ -301,7 +301,7 @@ impl Planner<'_> {
                 folder.look_from(first)?;
             }
             export.messages(part.mailbox, found.id, first, &mut |message| {
-                let enough = if work.is_idle.load(Relaxed) { ENOUGH } else { SORTED_AT_ONCE };
+                let enough = if work.is_idle.load(Relaxed) { MIN_BATCH } else { SORTED_AT_ONCE };
                 if self.batch.found() >= enough || !folder.knows(message.meta.uid) {
                     from = Some(message.meta.uid);
                     return Ok(ControlFlow::Break(()));

@@ -1,4 +1,4 @@
-//! Queue entries of a backup: they come back held, so that a restore never sends old mail a second time unasked.
+//! Restores the queue entries of a backup as held, so that a restore never resends old mail without approval.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -13,12 +13,12 @@ use super::{RestoreError, Tally, cut::Cut, retry::with_retries};
 /// Entries with their bodies that are read and not yet written.
 const AHEAD: usize = 2;
 
-/// Something with a body, and why that cannot be read.
+/// An item with its body, or with the reason why the body cannot be read.
 type Read<T> = Result<(T, Result<Bytes, String>), RestoreError>;
-/// Where what is found goes; breaks when nobody wants more.
+/// Receives the items of a walk. Breaks when the consumer has gone.
 type Sink<'a, T> = dyn FnMut(T, ExportedBody<'_>) -> ControlFlow<()> + 'a;
 
-/// Puts the entries of all groups back.
+/// Restores the entries of all groups.
 pub(super) async fn restore(
     client: &AdminClient,
     accounts: &Directory,
@@ -69,7 +69,7 @@ pub(super) async fn restore(
     Ok(())
 }
 
-/// Whether an entry that was put back waits for whom it is, with the same message.
+/// Whether a restored entry is in the queue, with the same recipients and message.
 pub(super) async fn is_there(
     client: &AdminClient,
     wanted: &admin::QueueEntry,
@@ -81,14 +81,14 @@ pub(super) async fn is_there(
     };
     let found = client.list_queue(request).await?;
     let is_same = |found: &admin::QueueEntry| match &found.digest[..] {
-        // A mailnode of the version before.
+        // A mailnode of the previous version returns no digest.
         [] => found.size == wanted.size,
         digest => digest == blake3::hash(body).as_bytes(),
     };
     Ok(found.iter().any(|found| is_same(found) && recipients(found) == recipients(wanted)))
 }
 
-/// What a walk over a group finds after the cut, with the bodies, a few ahead.
+/// Streams the items that a walk over a group finds after the cut, with their bodies. Reads a few ahead.
 pub(super) fn read<T: Send + 'static>(
     store: &Store,
     group: u32,
@@ -113,7 +113,7 @@ pub(super) fn read<T: Send + 'static>(
             Some(export) => walk(&export, &mut sink),
         });
         if let Err(error) = walked {
-            // Nobody listens any more, or is about to hear it.
+            // If this fails, the receiver has gone and needs no error.
             let _ = send.blocking_send(Err(error.into()));
         }
     });

@@ -1,20 +1,20 @@
-//! How long a restore waits for mailnodes that do not answer: by time and not by tries, as a cluster of one node is away for as
-//! long as its pod takes to start.
+//! Retries calls to unresponsive mailnodes. The limit is a time, not a number of attempts, because a single-node
+//! cluster is down for as long as its pod takes to start.
 
 use std::{future::Future, time::Duration};
 
 use quorumail_client::admin::AdminError;
 use tokio::time::Instant;
 
-/// A pod that moves to another Kubernetes node waits for its volume for six minutes alone.
-const GIVE_UP: Duration = Duration::from_secs(600);
-/// Before it is tried again: a node that was killed is back in seconds, and its groups have other leaders.
+/// A pod that moves to another Kubernetes node may wait six minutes for its volume alone.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
+/// The delay before a retry. A killed node is back within seconds, and its groups have new leaders.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// What is left of it.
+/// The time that remains for retries.
 #[derive(Debug)]
 pub(super) struct RetryBudget {
-    /// When something was done last.
+    /// When progress was last made.
     since: Instant,
     turn: usize,
 }
@@ -24,27 +24,27 @@ impl RetryBudget {
         Self { since: Instant::now(), turn: 0 }
     }
 
-    /// How often it was tried before: which mailnode is next.
+    /// The number of earlier attempts, which selects the next mailnode.
     pub(super) fn turn(&self) -> usize {
         self.turn
     }
 
-    /// Something was done, and the wait begins anew.
+    /// Restarts the timeout after progress.
     pub(super) fn renew(&mut self) {
         self.since = Instant::now();
     }
 
     fn is_over(&self, now: Instant) -> bool {
-        now.duration_since(self.since) >= GIVE_UP
+        now.duration_since(self.since) >= RETRY_TIMEOUT
     }
 
-    /// Waits before the next try of something that failed for this reason.
+    /// Logs why an attempt failed, and waits before the next.
     ///
     /// # Errors
-    /// When nothing was done for too long.
+    /// When there has been no progress for too long.
     pub(super) async fn again(&mut self, what: &str, reason: &str) -> Result<(), AdminError> {
         if self.is_over(Instant::now()) {
-            let minutes = GIVE_UP.as_secs() / 60;
+            let minutes = RETRY_TIMEOUT.as_secs() / 60;
             let text =
                 format!("{what}: failed after {} attempts in {minutes} minutes; {reason}", self.turn + 1);
             return Err(AdminError::Unreachable(text));
@@ -56,7 +56,7 @@ impl RetryBudget {
     }
 }
 
-/// The answer of a call that may be repeated, once a mailnode can be reached.
+/// Repeats an idempotent call until a mailnode can be reached.
 pub(super) async fn with_retries<T, F>(what: &str, call: impl Fn() -> F) -> Result<T, AdminError>
 where
     F: Future<Output = Result<T, AdminError>>,
@@ -79,7 +79,7 @@ mod tests {
         let mut retries = RetryBudget::new();
         let begun = retries.since;
         assert!(!retries.is_over(begun + Duration::from_secs(400)));
-        assert!(retries.is_over(begun + GIVE_UP));
+        assert!(retries.is_over(begun + RETRY_TIMEOUT));
         retries.renew();
         assert!(!retries.is_over(retries.since + Duration::from_secs(400)));
     }

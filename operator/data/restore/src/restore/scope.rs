@@ -1,4 +1,4 @@
-//! What of a backup is restored, and under which names. Pure.
+//! Selects the parts of a backup to restore, and their target names. No I/O.
 
 use std::{
     borrow::Cow,
@@ -17,10 +17,10 @@ use quorumail_store::{
 
 use super::{RestoreError, RestoreRequest};
 
-/// Between the levels of a folder's name.
+/// The hierarchy separator in folder names.
 const SEPARATOR: char = '/';
 
-/// What of a backup.
+/// The part of a backup to restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scope {
     /// Everything.
@@ -29,11 +29,11 @@ pub enum Scope {
     Domain(String),
     /// The mailbox with this address.
     Mailbox(String),
-    /// A folder with all below it.
+    /// A folder with its subfolders.
     Folder {
-        /// Address.
+        /// The mailbox's address.
         mailbox: String,
-        /// Full name.
+        /// The folder's full name.
         folder: String,
     },
 }
@@ -51,7 +51,7 @@ impl Scope {
         Ok(())
     }
 
-    /// The address of the one mailbox that it is about.
+    /// The mailbox's address, if the scope is a mailbox or a folder.
     fn mailbox(&self) -> Option<&str> {
         match self {
             Self::Mailbox(address) | Self::Folder { mailbox: address, .. } => Some(address),
@@ -59,7 +59,7 @@ impl Scope {
         }
     }
 
-    /// Whether a folder is meant; of INBOX, in any case (RFC 9051 5.1).
+    /// Whether a folder is in scope. INBOX is case-insensitive (RFC 9051 5.1).
     pub(super) fn has_folder(&self, name: &str) -> bool {
         let Self::Folder { folder, .. } = self else { return true };
         let (folder, name) = (with_inbox(folder.trim_matches(SEPARATOR)), with_inbox(name));
@@ -68,7 +68,7 @@ impl Scope {
     }
 }
 
-/// A folder's name with INBOX as its first level in upper case, however it was written.
+/// Normalizes a leading INBOX to upper case.
 fn with_inbox(name: &str) -> Cow<'_, str> {
     let (first, rest) = name.split_at(name.find(SEPARATOR).unwrap_or(name.len()));
     if first != "INBOX" && first.eq_ignore_ascii_case("INBOX") {
@@ -80,15 +80,15 @@ fn with_inbox(name: &str) -> Cow<'_, str> {
 /// A mailbox of the backup, or the archive of a mailing list, and where its mail goes.
 #[derive(Debug, Clone)]
 pub(super) struct Part {
-    /// As it was; none for an archive, which comes with its list.
+    /// The record in the backup; `None` for the archive of a mailing list.
     pub(super) record: Option<Arc<MailboxRecord>>,
-    /// Its number.
+    /// Its id in the backup.
     pub(super) mailbox: MailboxId,
-    /// Where it was.
+    /// Its partition in the backup.
     pub(super) partition: PartitionId,
-    /// Address of the mailbox or list that takes it.
+    /// The address of the target mailbox or list.
     pub(super) to: String,
-    /// What folders are called by now that somebody has renamed since, by their names in the backup.
+    /// The current names of renamed folders, by their names in the backup.
     pub(super) renamed: Arc<BTreeMap<String, String>>,
 }
 
@@ -104,7 +104,7 @@ impl Part {
         self.to.rsplit_once('@').is_some_and(|(_, domain)| domain.contains('#'))
     }
 
-    /// The name that a folder of the backup gets.
+    /// The target name of a folder of the backup.
     pub(super) fn target_name(&self, prefix: Option<&str>, name: &str) -> String {
         target_name(prefix, self.renamed.get(name).map_or(name, String::as_str))
     }
@@ -115,23 +115,22 @@ impl Part {
 pub(super) struct Parts {
     /// Domains that the mailboxes need.
     pub(super) domains: Vec<Arc<DomainRecord>>,
-    /// What mail of these is signed with.
+    /// The DKIM keys of these domains.
     pub(super) keys: BTreeMap<Domain, Arc<[DkimKey]>>,
     /// Those of these that have an MTA-STS policy.
     pub(super) sts: BTreeMap<Domain, StsMode>,
     pub(super) legacy_routes: BTreeMap<Domain, Arc<LegacyRoute>>,
     /// Mailboxes, and archives of the lists.
     pub(super) mailboxes: Vec<Part>,
-    /// Where the mail of these goes besides.
+    /// The forwarding settings of these mailboxes.
     pub(super) forwardings: BTreeMap<MailboxId, Arc<Forwarding>>,
     /// The extensions of their records.
     pub(super) extensions: BTreeMap<MailboxId, Bytes>,
-    /// Mailing lists.
     pub(super) lists: Vec<Arc<ListRecord>>,
 }
 
 impl Parts {
-    /// What mail of a domain is signed with.
+    /// A domain's DKIM keys.
     pub(super) fn keys_of(&self, domain: &Domain) -> &[DkimKey] {
         self.keys.get(domain).map_or(&[], AsRef::as_ref)
     }
@@ -141,7 +140,7 @@ impl Parts {
         self.mailboxes.iter().any(|part| part.mailbox == list.id.archive())
     }
 
-    /// The groups that hold it; all of a manifest when its queue is wanted as well.
+    /// The partitions that hold these parts. With `all`, every partition of that manifest, as the queue needs.
     pub(super) fn groups(&self, all: Option<&Manifest>) -> Vec<u32> {
         let of_mailboxes = self.mailboxes.iter().map(|part| part.partition.0);
         let of_lists = self.lists.iter().map(|record| record.partition.0);
@@ -152,7 +151,7 @@ impl Parts {
     }
 }
 
-/// What the request means in a backup whose directory is loaded.
+/// Resolves a request against a backup whose directory is loaded.
 pub(super) fn parts(
     store: &Store,
     backup: &BackupId,
@@ -162,7 +161,7 @@ pub(super) fn parts(
     let not_there = |what: String| RestoreError::NotThere { backup: backup.to_string(), what };
     let of_domain =
         |record: &MailboxRecord, domain: &str| record.address.domain().as_str().eq_ignore_ascii_case(domain);
-    // Nobody misses what probes sent to. A rehearsal restores that too: it is compared with the figures of the backup.
+    // Probe mailboxes are skipped, except in a rehearsal, whose result is compared with the backup's figures.
     let is_missed = |record: &Arc<MailboxRecord>| request.locked || !was_probe(record);
     let all = directory.mailboxes().into_iter().filter(is_missed);
     let mailboxes: Vec<Arc<MailboxRecord>> = match &request.scope {
@@ -243,7 +242,7 @@ pub(super) fn parts(
     })
 }
 
-/// The name that a folder gets.
+/// A folder's name under the optional prefix.
 pub(super) fn target_name(prefix: Option<&str>, name: &str) -> String {
     match prefix {
         Some(prefix) => {

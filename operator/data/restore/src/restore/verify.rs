@@ -23,10 +23,10 @@ use super::{
     scope::Part,
 };
 
-/// A node that says nothing for so long is given up.
+/// A node that sends nothing for this long counts as failed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What messages of a mailbox should be, by folder. Each takes 32 bytes.
+/// The expected messages of a mailbox, by folder. Each takes 32 bytes.
 #[derive(Debug, Default)]
 pub(super) struct Expected(BTreeMap<String, OfFolder>);
 
@@ -36,20 +36,20 @@ struct OfFolder {
     messages: Vec<Message>,
 }
 
-/// What a message should be.
+/// An expected message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Message {
-    /// In its folder.
+    /// Its UID in the target folder.
     pub(super) uid: u32,
     /// Hash of its flags.
     pub(super) flags: u32,
     pub(super) print: Print,
 }
 
-/// What a message is known by.
+/// A message's fingerprint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Print {
-    /// The same only for equal bodies; [`Print::UNREAD`] when that is not known.
+    /// Equal only for equal bodies; [`Print::UNREAD`] if unknown.
     pub(super) content: u64,
     pub(super) mark: Mark,
 }
@@ -62,7 +62,7 @@ impl Print {
     }
 }
 
-/// Tells sets of flags apart; they come in their order.
+/// Hashes a set of flags, which must be sorted.
 pub(super) fn flags_hash<'f>(flags: impl Iterator<Item = &'f str>) -> u32 {
     let mut hasher = DefaultHasher::new();
     flags.for_each(|flag| flag.hash(&mut hasher));
@@ -70,17 +70,17 @@ pub(super) fn flags_hash<'f>(flags: impl Iterator<Item = &'f str>) -> u32 {
 }
 
 impl Expected {
-    /// Messages come into this folder.
+    /// Registers a target folder.
     pub(super) fn open(&mut self, folder: String, uid_validity: u32) {
         self.0.entry(folder).or_default().uid_validity = uid_validity;
     }
 
-    /// The folder has it.
+    /// Expects a message in a folder.
     pub(super) fn add(&mut self, folder: String, message: Message) {
         self.0.entry(folder).or_default().messages.push(message);
     }
 
-    /// What was expected so far; folders stay open.
+    /// Takes the messages that are expected so far. The folders stay registered.
     pub(super) fn take(&mut self) -> Self {
         let take = |(name, folder): (&String, &mut OfFolder)| {
             let OfFolder { uid_validity, messages } = folder;
@@ -89,7 +89,7 @@ impl Expected {
         Self(self.0.iter_mut().map(take).collect())
     }
 
-    /// By UID, each once: of several in the backup one may be there for all. Without folders that nothing is expected in.
+    /// Sorts by UID and drops duplicates, because one message may stand for several in the backup. Drops empty folders.
     fn sort(&mut self) {
         self.0.retain(|_, folder| !folder.messages.is_empty());
         for OfFolder { messages, .. } in self.0.values_mut() {
@@ -98,7 +98,7 @@ impl Expected {
         }
     }
 
-    /// Names of folders that are not among these.
+    /// The names of the expected folders that are not in `there`.
     fn without(&self, there: &[MailFolder]) -> HashSet<String> {
         let there: HashSet<&str> = there.iter().map(|folder| folder.name.as_str()).collect();
         self.0.keys().filter(|name| !there.contains(name.as_str())).cloned().collect()
@@ -111,8 +111,8 @@ fn start(hash: &blake3::Hash) -> u64 {
     u64::from_be_bytes(start)
 }
 
-/// Compares messages of a mailbox with what they should be, and their flags as well where `with_flags`. What differs is a problem each;
-/// answers what was not met.
+/// Compares a mailbox's messages with the expected ones, including their flags if `with_flags`. Reports each difference
+/// as a problem, and returns the messages that were not found.
 pub(super) async fn verify(
     admin: &AdminClient,
     address: &str,
@@ -122,7 +122,7 @@ pub(super) async fn verify(
 ) -> Result<Sought, RestoreError> {
     expected.sort();
     let mut retries = RetryBudget::new();
-    // Folders that cannot be asked for: somebody has renamed or deleted them meanwhile.
+    // Folders that cannot be requested, because a user has renamed or deleted them meanwhile.
     let mut gone = HashSet::new();
     let found = loop {
         match read_back(admin, retries.turn(), address, &expected, &gone, with_flags).await {
@@ -144,8 +144,8 @@ pub(super) async fn verify(
     Ok(found.missing)
 }
 
-/// Tells of messages that were put and not met when they were read back.
-pub(super) async fn tell_unmet(
+/// Accounts for the restored messages that verification did not find.
+pub(super) async fn report_not_found(
     admin: &AdminClient,
     store: &Store,
     part: &Part,
@@ -158,11 +158,11 @@ pub(super) async fn tell_unmet(
     }
     let (address, messages) = (&part.to, unmet.len() as u64);
     if request.locked {
-        // Nobody can have taken them away.
+        // No user can have moved or deleted them.
         tally.problem(format!("{address}: {messages} messages were not found during verification"));
         return Ok(());
     }
-    // People use their mail meanwhile: what they have moved stays where it is, and what they have deleted stays deleted.
+    // Users are active meanwhile: moved messages stay where they are, and deleted ones stay deleted.
     match look_for(admin, store, part, request, unmet).await? {
         Ok(present) => tally.add(|restored| {
             restored.elsewhere += present.elsewhere;
@@ -177,7 +177,7 @@ pub(super) async fn tell_unmet(
 struct Comparison {
     equal: u64,
     problems: Vec<String>,
-    /// What was not met.
+    /// The messages that were not found.
     missing: Sought,
 }
 
@@ -235,8 +235,8 @@ async fn read_back(
     Ok(check.end())
 }
 
-/// Reads a mailbox of the cluster at the `turn`th mailnode, and hands over what comes until `take` has enough. An error tells whether
-/// another node may do better, and why.
+/// Exports a mailbox from the `turn`th mailnode, and passes each item to `take` until that breaks. An error holds
+/// whether another node may succeed, and the reason.
 pub(super) async fn read_mailbox(
     admin: &AdminClient,
     turn: usize,
@@ -262,7 +262,7 @@ pub(super) async fn read_mailbox(
     }
     match due {
         0 => Ok(()),
-        // A node that gives up cannot tell, and what did not come would count as deleted.
+        // A node that aborts cannot report it, and the messages that did not arrive would count as deleted.
         due => Err((true, format!("{node}: {due} messages were not received"))),
     }
 }
@@ -271,11 +271,11 @@ pub(super) async fn read_mailbox(
 struct Check<'e> {
     address: &'e str,
     expected: &'e Expected,
-    /// Whether nobody can have changed their flags meanwhile.
+    /// Whether flags are compared, which requires that no user can have changed them.
     with_flags: bool,
-    /// Which of the messages were met, by folder.
+    /// Which messages were found, by folder.
     met: HashMap<&'e str, Vec<bool>>,
-    /// Where it reads now, if something is expected there.
+    /// The current folder, if any message is expected in it.
     folder: Option<(&'e str, &'e [Message])>,
     reading: Option<(MailMessage, blake3::Hasher)>,
     found: Comparison,
@@ -287,7 +287,7 @@ impl<'e> Check<'e> {
         Self { address, expected, with_flags, met, folder: None, reading: None, found }
     }
 
-    /// The messages that follow are of this folder.
+    /// Starts the folder of the following messages.
     fn open(&mut self, folder: &str) {
         let found = self.expected.0.get_key_value(folder);
         self.folder = found.map(|(name, folder)| (name.as_str(), &folder.messages[..]));
@@ -301,7 +301,7 @@ impl<'e> Check<'e> {
 
     fn close(&mut self) {
         let Some((message, hasher)) = self.reading.take() else { return };
-        // New mail in the folder is none of ours.
+        // New mail in the folder is ignored.
         let Some((folder, messages)) = self.folder else { return };
         let Ok(place) = messages.binary_search_by_key(&message.uid, |message| message.uid) else { return };
         self.met.entry(folder).or_insert_with(|| vec![false; messages.len()])[place] = true;

@@ -1,4 +1,4 @@
-//! Reads the mailboxes of a loaded backup, in their order, a bounded number of bytes ahead of whoever writes.
+//! Reads the mailboxes of a loaded backup in order, with a bounded read-ahead.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -16,33 +16,31 @@ use super::{
     scope::{Part, Parts, Scope},
 };
 
-/// Names of folders that are shown to somebody who asked for one that is not there.
+/// Folder names that are listed when the requested folder does not exist.
 const SHOWN_FOLDERS: usize = 20;
 /// Bytes of messages that are read and not yet written, over all mailboxes.
 const AHEAD_BYTES: usize = 64 << 20;
 /// Messages of one mailbox that are read and not yet written.
 const AHEAD: usize = 64;
-/// Messages of one mailbox that are fetched together, and their bytes, unless one has more; the next ones are on their way
-/// meanwhile.
+/// The most messages and bytes in one page, unless a single message is larger. The next page is prefetched.
 const PAGE: usize = 64;
 const PAGE_BYTES: u64 = 4 << 20;
 
-/// What is met on the way through a mailbox. Messages belong to the folder before them.
+/// An item of a mailbox. Messages belong to the preceding folder.
 pub(super) enum Item {
-    /// A folder, and the name that it gets.
+    /// A folder and its target name.
     Folder(FolderInfo, String),
-    /// A message.
     Message(MessageMeta, Bytes, Room),
-    /// A message whose body the repository does not have any more.
+    /// A message whose body cannot be read from the repository.
     Lost(Uid, String),
 }
 
-/// A part of the bytes that may be read ahead.
+/// A reservation from the read-ahead budget.
 pub(super) struct Room {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Reads bodies ahead, so many bytes in all.
+/// Reads bodies ahead, within a budget that all mailboxes share.
 #[derive(Clone)]
 pub(super) struct Ahead {
     bodies: LoadedBodies,
@@ -54,7 +52,7 @@ impl Ahead {
         Self { bodies: loaded.bodies().clone(), room: Arc::new(Semaphore::new(AHEAD_BYTES)) }
     }
 
-    /// Blocks until there is room.
+    /// Blocks until the budget allows `bytes` more.
     fn room(&self, runtime: &Handle, bytes: u32) -> Room {
         let wanted = bytes.min(u32::try_from(AHEAD_BYTES).unwrap_or(u32::MAX));
         let permit = runtime.block_on(Arc::clone(&self.room).acquire_many_owned(wanted));
@@ -62,10 +60,10 @@ impl Ahead {
     }
 }
 
-/// Where a walk is told.
+/// Receives the items of a walk.
 pub(super) type Items = mpsc::Receiver<Result<Item, RestoreError>>;
 
-/// Walks through what is wanted of a mailbox: `only` this, where it is said. Dropping the receiver ends it.
+/// Walks the requested part of a mailbox, restricted to `only` if that is given. Dropping the receiver ends the walk.
 pub(super) fn walk(
     store: &Store,
     part: &Part,
@@ -86,7 +84,7 @@ pub(super) fn walk(
     };
     tokio::task::spawn_blocking(move || {
         if let Err(error) = walker.run() {
-            // Nobody listens any more, or is about to hear it.
+            // If this fails, the receiver has gone and needs no error.
             let _ = walker.send.blocking_send(Err(error));
         }
     });
@@ -104,12 +102,12 @@ struct Walker {
     send: mpsc::Sender<Result<Item, RestoreError>>,
 }
 
-/// Messages whose bodies are on their way.
+/// Messages whose bodies are being fetched.
 struct Page {
     /// Each with the number of pieces that its body comes in, or why it has none.
     messages: Vec<(MessageMeta, Result<usize, String>)>,
     bodies: ReadAhead,
-    /// The first message of the next one.
+    /// The first UID of the next page.
     next: Option<Uid>,
 }
 
@@ -125,15 +123,15 @@ impl Walker {
                 continue;
             }
             let id = folder.id;
-            let is_heard = self.send.blocking_send(Ok(Item::Folder(folder, name.clone()))).is_ok();
-            if !is_heard || !self.messages(&export, id, &name)? {
+            let is_open = self.send.blocking_send(Ok(Item::Folder(folder, name.clone()))).is_ok();
+            if !is_open || !self.messages(&export, id, &name)? {
                 return Ok(());
             }
         }
         Ok(())
     }
 
-    /// Whether anybody still listens.
+    /// Returns whether the receiver still exists.
     fn messages(&self, export: &Export<'_>, folder: FolderId, name: &str) -> Result<bool, RestoreError> {
         let (mut from, mut coming) = (Some(Uid(1)), None);
         while let Some(first) = from {
@@ -179,7 +177,7 @@ impl Walker {
         Ok(Page { messages, bodies: self.ahead.bodies.read_ahead(places), next })
     }
 
-    /// Whether anybody still listens.
+    /// Returns whether the receiver still exists.
     fn hand_on(&self, page: Page) -> Result<bool, RestoreError> {
         let Page { messages, mut bodies, .. } = page;
         for (meta, pieces) in messages {
@@ -197,7 +195,7 @@ impl Walker {
     }
 }
 
-/// Counts what is to come, for the progress.
+/// Counts the messages and bytes to restore, for progress reports.
 pub(super) async fn count(
     store: &Store,
     parts: &Parts,
@@ -235,7 +233,8 @@ pub(super) async fn count(
     Ok(())
 }
 
-/// The result of blocking work; it is never cancelled, and does not panic but where an invariant is broken.
+/// Unwraps the result of a blocking task, and propagates its panic. Such a task is never cancelled, and panics only on
+/// a broken invariant.
 pub fn joined<T, E>(result: Result<Result<T, E>, tokio::task::JoinError>) -> Result<T, E> {
     match result {
         Ok(result) => result,

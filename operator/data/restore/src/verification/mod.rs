@@ -35,7 +35,8 @@ pub struct VerifyOptions {
     /// Reads every message body of the replicas and the backup, not only those in new packs.
     pub full: bool,
     /// Whether the BackupPolicy has an archive; `None` without a policy. An archive is then expected if the previous
-    /// verification found one, and a repository that has never had a backup is taken for a typing error and not recorded.
+    /// verification found one, and a repository that has never had a backup is taken for a typing error and not
+    /// recorded.
     pub expects_archive: Option<bool>,
     /// How long the archive, and then each standby, may take to reach the marks.
     pub wait: Duration,

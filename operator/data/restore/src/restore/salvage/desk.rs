@@ -1,7 +1,7 @@
 //! Brings over what support desks, migrations and directories recorded after the cut.
 //!
-//! The records of one ticket or approval form a unit, and any other record is a unit by itself. A unit is written in one
-//! commit, and only if the successor has not changed it. A marker in that commit keeps it from being written twice.
+//! The records of one ticket or approval form a unit, and any other record is a unit by itself. A unit is written in
+//! one commit, and only if the successor has not changed it. A marker in that commit keeps it from being written twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -111,8 +111,8 @@ fn starts_with(key: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 
-/// Salvages all spaces in `groups`. This precedes the mail: the records say which messages of a desk's mailbox have been
-/// processed. `source` is the UID of the old cluster.
+/// Salvages all spaces in `groups`. This precedes the mail: the records say which messages of a desk's mailbox have
+/// been processed. `source` is the UID of the old cluster.
 pub(super) async fn salvage(
     client: &AdminClient,
     history: &History,

@@ -110,7 +110,7 @@ pub async fn salvage(
         parts.mailboxes.push(part);
     }
     let tally = Tally::new(progress, &parts);
-    opened.tell_damage(&tally);
+    opened.report_damage(&tally);
     gaps.iter().for_each(|gap| tally.problem(gap.clone()));
     // The volumes were rolled back more than once.
     for other in others.iter().map(|fork| &fork.successor).filter(|_| forked) {
