@@ -1,8 +1,8 @@
-//! The DKIM keys of a domain: which there are, which of them sign, and when one follows another. Pure, but for making keys.
+//! Decides which DKIM keys a domain has, which of them sign, and when they rotate. Pure, except for key generation.
 //!
-//! A key is made and its record published first. It signs once the record is seen in DNS; the first key of an algorithm signs at
-//! once, for unsigned mail is no better than mail whose record is not there yet. A replaced key's record stays for a time:
-//! mail that it signed may still be under way.
+//! A new key's record is published first, and the key signs once that record appears in DNS. The first key of an
+//! algorithm signs immediately, because unsigned mail is no better than mail whose record is not published yet. A
+//! retired key's record stays for a while, because mail that it signed may still be in transit.
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
@@ -18,9 +18,9 @@ use crate::directory::DkimKey;
 
 /// RFC 8301 3.2.
 const RSA_BITS: usize = 2048;
-/// Keys of a domain. Where keys are replaced faster than replaced ones end, the next one is made once there is room.
+/// The most keys of a domain. If keys rotate faster than retired ones expire, the next one waits for a free place.
 const MAX_KEYS: usize = 16;
-/// Keys of a domain that a Secret may hold; more were not made here.
+/// The most keys that a Secret may hold. The operator never writes more.
 const MAX_READ: usize = 4 * MAX_KEYS;
 
 /// A key with its history.
@@ -29,16 +29,16 @@ const MAX_READ: usize = 4 * MAX_KEYS;
 pub struct StoredKey {
     /// Names its record under the domain.
     pub selector: String,
-    /// How it signs.
+    /// The signing algorithm.
     pub algorithm: DkimAlgorithm,
     /// PKCS #8, base64. Secret.
     private_key: String,
-    /// When it was made.
+    /// When it was generated.
     pub created: Timestamp,
-    /// Since when it signs; none: its record is waited for.
+    /// When it started to sign; `None` while it waits for its DNS record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active: Option<Timestamp>,
-    /// Since when it signs no more.
+    /// When it stopped signing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired: Option<Timestamp>,
 }
@@ -57,10 +57,10 @@ impl fmt::Debug for StoredKey {
 /// Why keys cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeysError {
-    /// They were changed by somebody.
+    /// The stored keys are invalid, for example after a manual edit.
     #[error("is not in the format that the operator wrote: {0}")]
     Unreadable(String),
-    /// No key could be made.
+    /// Key generation failed.
     #[error("failed to generate a key")]
     NotMade,
 }
@@ -82,14 +82,14 @@ impl StoredKey {
                 ('e', STANDARD.encode(der.as_ref()))
             }
         };
-        // The day is for people; the rest keeps two keys of one day, or of two clusters, apart.
+        // The date is for readability. The random part distinguishes keys of the same day, or of two clusters.
         let selector = format!("{letter}{}-{:06x}", now.strftime("%Y%m%d"), rand::random::<u32>() >> 8);
         let key =
             Self { selector, algorithm, private_key: private, created: now, active: None, retired: None };
         key.signing_key().map(|_| key)
     }
 
-    /// One that signed when it was backed up. Its age is not known any more, and is counted from now.
+    /// A key that was signing at the time of a backup. Its age is unknown, and counts from `now`.
     pub fn restored(key: &DkimKey, now: Timestamp) -> Self {
         Self {
             selector: key.selector.clone(),
@@ -148,7 +148,7 @@ fn algorithm(algorithm: DkimAlgorithm) -> Algorithm {
 
 /// Reads keys from the value of a Secret, or a file.
 pub fn read(text: &[u8]) -> Result<Vec<StoredKey>, KeysError> {
-    // What a parser says could quote the text.
+    // The parser's error could quote a private key.
     let unreadable = |why: &str| KeysError::Unreadable(why.to_owned());
     let keys: Vec<StoredKey> =
         serde_json::from_slice(text).map_err(|_| unreadable("it is not a list of keys"))?;
@@ -180,16 +180,16 @@ pub fn signing(keys: &[StoredKey]) -> Vec<DkimKey> {
     keys.iter().filter(|key| key.signs()).filter_map(ready).collect()
 }
 
-/// What should become of the keys.
+/// The desired state of a domain's keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// The keys that stay, as they should be.
+    /// The keys to keep, with their updated times.
     pub keys: Vec<StoredKey>,
-    /// Keys to make; they sign at once where `true`.
+    /// The keys to generate, each with whether it signs immediately.
     pub make: Vec<(DkimAlgorithm, bool)>,
 }
 
-/// Decides. `seen`: whether the record of a selector is seen in DNS.
+/// Decides which keys to activate, retire, delete and generate. `seen` returns whether a selector's record is in DNS.
 pub fn plan(keys: &[StoredKey], spec: &Dkim, seen: impl Fn(&str) -> bool, now: Timestamp) -> Plan {
     let age = |since: Timestamp| Duration::try_from(now.duration_since(since)).unwrap_or_default();
     let overlap = spec.overlap.duration();
@@ -201,11 +201,11 @@ pub fn plan(keys: &[StoredKey], spec: &Dkim, seen: impl Fn(&str) -> bool, now: T
         let mut own: Vec<&mut StoredKey> =
             plan.keys.iter_mut().filter(|key| key.algorithm == algorithm).collect();
         if !wanted {
-            // One that never signed goes at the end, with the others whose time is over.
+            // A key that never signed is deleted below, together with the expired ones.
             own.iter_mut().filter(|key| key.retired.is_none()).for_each(|key| key.retired = Some(now));
             continue;
         }
-        // The youngest that waits takes over once it is seen, or where nothing signs.
+        // The newest waiting key takes over once its record is in DNS, or if no key signs.
         own.sort_by_key(|key| key.created);
         let nothing_signs = !own.iter().any(|key| key.signs());
         let next = own.iter().rposition(|key| key.waits() && (nothing_signs || seen(&key.selector)));
@@ -230,7 +230,7 @@ pub fn plan(keys: &[StoredKey], spec: &Dkim, seen: impl Fn(&str) -> bool, now: T
         }
     }
     plan.keys.retain(|key| !is_over(key));
-    // An algorithm that comes and goes leaves more: the oldest of them go before their time.
+    // Toggling an algorithm can leave too many keys, so the oldest retired ones are deleted early.
     let mut excess = (plan.keys.len() + plan.make.len()).saturating_sub(MAX_KEYS);
     plan.keys.retain(|key| {
         let goes = excess > 0 && key.retired.is_some();
@@ -240,8 +240,8 @@ pub fn plan(keys: &[StoredKey], spec: &Dkim, seen: impl Fn(&str) -> bool, now: T
     plan
 }
 
-/// Has keys of a backup sign again, where DNS has their records and surely none of those that sign now: so mail that is signed can be
-/// verified before and after. None where nothing changes.
+/// Reactivates keys from a backup if DNS has their records, and certainly none of the current keys of that algorithm.
+/// Signed mail thus stays verifiable. Returns `None` if nothing changes.
 pub fn adopt(
     keys: &[StoredKey],
     from: &[StoredKey],
@@ -259,7 +259,7 @@ pub fn adopt(
     (adopted != keys).then_some(adopted)
 }
 
-/// Carries a plan out: makes what has to be made. Call it off the async threads.
+/// Generates the keys that a plan calls for. Call it off the async threads.
 pub fn carry_out(plan: Plan, now: Timestamp) -> Result<Vec<StoredKey>, KeysError> {
     let mut keys = plan.keys;
     for (algorithm, at_once) in plan.make {
@@ -296,7 +296,7 @@ mod tests {
         assert!(keys[0].record().unwrap().starts_with("v=DKIM1; k=rsa; p=MII"));
         assert!(keys[0].selector.starts_with("r20231114-"), "{}", keys[0].selector);
         assert_eq!(read(write(&keys).as_bytes()).unwrap(), keys);
-        // And then nothing more is to be done.
+        // The next plan changes nothing.
         assert_eq!(plan(&keys, &Dkim::default(), |_| false, at(1)), Plan { keys, make: vec![] });
     }
 
@@ -305,7 +305,7 @@ mod tests {
         let first = carry_out(plan(&[], &ed25519(), |_| false, at(0)), at(0)).unwrap();
         let before = plan(&first, &ed25519(), |_| true, at(179));
         assert!(before.make.is_empty() && before.keys == first);
-        // Made and published, and not used before it is seen, however long that takes.
+        // The new key is published, and does not sign until its record appears, however long that takes.
         let both = carry_out(plan(&first, &ed25519(), |_| true, at(180)), at(180)).unwrap();
         assert_eq!(selectors(&signing(&both)), [first[0].selector.as_str()]);
         let waiting = plan(&both, &ed25519(), |selector| selector == first[0].selector, at(400));
@@ -329,13 +329,13 @@ mod tests {
             assert_eq!(signing(&keys).len(), 1);
         }
         assert!(made > 20, "{made} keys were made");
-        // One algorithm that comes and goes every hour, besides.
+        // In addition, one algorithm is toggled every hour.
         for hour in 0..40 {
             let algorithms = if hour % 2 == 0 { Dkim::default().algorithms } else { spec.algorithms.clone() };
             let spec = Dkim { algorithms, ..spec.clone() };
             let now = at(40) + jiff::SignedDuration::from_hours(hour);
             let mut plan = plan(&keys, &spec, |_| true, now);
-            // A key of the other algorithm takes long to make.
+            // RSA keys are slow to generate, so Ed25519 keys stand in for them.
             let wanted = std::mem::take(&mut plan.make);
             keys = plan.keys;
             for (algorithm, at_once) in wanted {
@@ -354,7 +354,7 @@ mod tests {
         assert_eq!(selectors(&signing(&left.keys)), [keys[1].selector.as_str()]);
         let none = Dkim { algorithms: vec![], ..Dkim::default() };
         assert!(signing(&plan(&keys, &none, |_| true, at(1)).keys).is_empty());
-        // Wanted again, it gets a new key at once.
+        // Once the algorithm is enabled again, it gets a new key immediately.
         let again = plan(&left.keys, &Dkim::default(), |_| true, at(2));
         assert_eq!(again.make, [(DkimAlgorithm::Rsa2048, true)]);
     }

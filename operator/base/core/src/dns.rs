@@ -1,4 +1,4 @@
-//! The DNS records that a domain needs, and whether what stands in DNS is as it should be. Pure.
+//! Computes the DNS records that a domain needs, and compares them with the published ones. Pure.
 
 use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr};
 
@@ -14,29 +14,30 @@ use quorumail_crds::{
 
 use crate::dkim::StoredKey;
 
-/// A character-string of a TXT record is no longer. RFC 1035 3.3.
+/// The longest character-string of a TXT record. RFC 1035 3.3.
 const MAX_STRING: usize = 255;
 /// Seconds for which resolvers keep a record.
 pub const TTL: u32 = 3600;
-/// What the name of a host of an MTA-STS policy begins with. RFC 8461 3.3.
+/// The prefix of the MTA-STS policy host. RFC 8461 3.3.
 pub const STS_HOST: &str = "mta-sts.";
-/// What the name of a host of settings for mail programs begins with.
+/// The prefix of the host that mail clients ask for settings.
 pub const SETTINGS_HOST: &str = "autoconfig.";
 /// The prefix of the host that Outlook asks for settings.
 pub const AUTODISCOVER_HOST: &str = "autodiscover.";
-/// What a domain says that takes DMARC reports on another one. RFC 7489 7.1.
-const TAKES_REPORTS: &str = "v=DMARC1";
-/// Longest text of what was found, in characters.
+/// The record by which a domain accepts the DMARC reports of another. RFC 7489 7.1.
+const REPORT_AUTHORIZATION: &str = "v=DMARC1";
+/// The most characters of a DNS answer that a status shows.
 const MAX_FOUND: usize = 512;
-/// Names of records in a message of a condition.
+/// Records that a condition's message names.
 const MAX_NAMED: usize = 4;
 
-/// What to do where the MailCluster has no name that others find.
+/// The message for a MailCluster without a public host name.
 pub const NO_HOSTNAME: &str = "there is no public host name to receive mail at: set spec.hostname of the MailCluster, \
     and the records that point to it will be listed too";
 
-/// All records of the domain and its aliases. `hostname`: `spec.hostname` of the MailCluster; without it there are none that name a host,
-/// since the name of a Service is of no use to others. `keys`: those that are published.
+/// All records of the domain and its aliases. `hostname` is the MailCluster's `spec.hostname`. Without it, the records
+/// that name a host are omitted, because a Service's name does not resolve outside Kubernetes. `keys` are the DKIM keys
+/// to publish.
 pub fn records(spec: &MailDomainSpec, hostname: Option<&str>, keys: &[StoredKey]) -> Vec<DnsRecord> {
     let host = hostname.map(|name| format!("{}.", name.trim_end_matches('.').to_lowercase()));
     let policy = hostname.and_then(|hostname| sts_policy(spec, hostname));
@@ -64,7 +65,7 @@ pub fn records(spec: &MailDomainSpec, hostname: Option<&str>, keys: &[StoredKey]
         }
         add(format!("_dmarc.{domain}"), "TXT", dmarc(spec));
         if let Some(receiver) = outside_receiver(spec, &domain) {
-            add(format!("{domain}._report._dmarc.{receiver}"), "TXT", TAKES_REPORTS.to_owned());
+            add(format!("{domain}._report._dmarc.{receiver}"), "TXT", REPORT_AUTHORIZATION.to_owned());
         }
         if let Some((policy, host)) = policy.as_ref().zip(host.as_ref()) {
             // RFC 8461 3.1: the id changes with the policy.
@@ -78,7 +79,7 @@ pub fn records(spec: &MailDomainSpec, hostname: Option<&str>, keys: &[StoredKey]
             add(format!("_smtp._tls.{domain}"), "TXT", text);
         }
         let Some(host) = &host else { continue };
-        // RFC 6186 3.1 to 3.3, RFC 8314 5.1; TLS from the start is preferred.
+        // RFC 6186 3.1 to 3.3, RFC 8314 5.1; implicit TLS is preferred.
         for (service, priority, port) in
             [("_submissions", 0, 465), ("_submission", 10, 587), ("_imaps", 0, 993), ("_imap", 10, 143)]
         {
@@ -130,33 +131,34 @@ fn dmarc(spec: &MailDomainSpec) -> String {
     text
 }
 
-/// The domain that DMARC reports on `domain` go to, where nobody sends them before it says that it takes them: where it is of another
-/// organisation. RFC 7489 7.1. Of two that lie within each other it is one.
+/// The domain that receives the DMARC reports on `domain`, if it belongs to another organisation and so must authorize
+/// them. RFC 7489 7.1. A domain and its subdomain count as one organisation.
 fn outside_receiver(spec: &MailDomainSpec, domain: &str) -> Option<String> {
     let receiver = spec.dmarc.rua.as_ref()?.rsplit_once('@')?.1.to_lowercase();
     (!is_within(domain, &receiver) && !is_within(&receiver, domain)).then_some(receiver)
 }
 
-/// Whether a record may be one that nobody needs: that by which a domain takes DMARC reports on another, where both lie within one domain.
-/// They are of one organisation then, unless that is a public suffix such as `co.uk` (RFC 7489 3.2), of which there is no list here.
+/// Whether a record may be unnecessary: it authorizes DMARC reports between two domains with a common parent. They
+/// belong to one organisation unless that parent is a public suffix such as `co.uk` (RFC 7489 3.2), and this crate has
+/// no list of those.
 fn may_be_needless(record: &DnsRecord) -> bool {
     let Some((domain, receiver)) = record.name.split_once("._report._dmarc.") else { return false };
     let common = domain.rsplit('.').zip(receiver.rsplit('.')).take_while(|(one, other)| one == other);
     common.count() > 1
 }
 
-/// Whether a record is the alias at which mail programs ask for settings.
+/// Whether a record is the CNAME at which mail clients ask for settings.
 pub fn is_settings_host(record: &DnsRecord) -> bool {
     record.type_ == "CNAME"
         && [SETTINGS_HOST, AUTODISCOVER_HOST].iter().any(|host| record.name.starts_with(host))
 }
 
-/// Whether a name is this domain or lies within it.
+/// Whether a name is this domain or a subdomain of it.
 pub fn is_within(name: &str, domain: &str) -> bool {
     name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-/// The policy that is to be served over HTTPS, where one is asked for. RFC 8461 3.2.
+/// The MTA-STS policy to serve over HTTPS, if the domain has one. RFC 8461 3.2.
 pub fn sts_policy(spec: &MailDomainSpec, hostname: &str) -> Option<String> {
     let mode = match spec.mta_sts.as_ref()?.mode {
         MtaStsMode::Testing => sts::Mode::Testing,
@@ -165,12 +167,12 @@ pub fn sts_policy(spec: &MailDomainSpec, hostname: &str) -> Option<String> {
     Some(sts::policy(mode, hostname))
 }
 
-/// What a record is looked up as.
+/// The type of lookup that checks a record.
 pub fn kind_of(record: &DnsRecord) -> Kind {
     match record.type_.as_str() {
         "MX" => Kind::Mx,
         "SRV" => Kind::Srv,
-        // What others come to counts, not how: it may be an address as well, or somebody else's name.
+        // It only has to resolve: address records, or an alias for another host, work too.
         "CNAME" => Kind::Address,
         _ => Kind::Txt,
     }
@@ -190,7 +192,7 @@ pub fn quoted(text: &str) -> String {
     strings(text).join(" ")
 }
 
-/// A text as quoted strings, none too long.
+/// Splits text into quoted character-strings.
 fn strings(text: &str) -> Vec<String> {
     let parts = text.as_bytes().chunks(MAX_STRING);
     parts
@@ -212,7 +214,7 @@ fn strings(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Whether what DNS says is what is wanted, and what stands there otherwise.
+/// Compares a DNS answer with the wanted record. Also returns the answer, if it differs.
 pub fn judge(wanted: &DnsRecord, answer: &Answer) -> (DnsState, Option<String>) {
     let records = match answer {
         Answer::Failed(why) => return (DnsState::Unknown, Some(shown(why))),
@@ -226,14 +228,14 @@ pub fn judge(wanted: &DnsRecord, answer: &Answer) -> (DnsState, Option<String>) 
             let ours = records.iter().filter(|record| last_word(record) == last_word(&wanted.value));
             let (ours, first) = (ours.map(preference).min(), records.iter().map(preference).min());
             if ours.is_some() && ours != first {
-                // Mail goes elsewhere first: to a filter, or still to where it went before.
+                // Another host has priority: a filter, or the previous mail system.
                 return (DnsState::Present, found());
             }
             ours.is_some()
         }
         "CNAME" => true,
         "SRV" => {
-            // Priority and weight are a matter of taste.
+            // Priority and weight are the owner's choice.
             let place = |text: &str| text.split(' ').skip(2).map(str::to_lowercase).collect::<Vec<_>>();
             records.iter().any(|record| place(record) == place(&wanted.value))
         }
@@ -242,8 +244,9 @@ pub fn judge(wanted: &DnsRecord, answer: &Answer) -> (DnsState, Option<String>) 
     if there { (DnsState::Present, None) } else { (DnsState::Mismatch, found()) }
 }
 
-/// Whether a host that was found is a name for the wanted one, and what it is a name for otherwise: somebody else may answer there, as where
-/// a zone has an address for every name. That is well, and nobody must vouch for it.
+/// Checks whether a host that resolves is an alias for the wanted one, and otherwise returns what it points to. Another
+/// server may answer there, as in a zone with a wildcard address. That is acceptable, but the certificate must not name
+/// such a host.
 pub fn judge_alias(wanted: &DnsRecord, answer: &Answer) -> (DnsState, Option<String>) {
     match answer {
         Answer::Records(names) if names.iter().any(|name| last_word(name) == last_word(&wanted.value)) => {
@@ -261,7 +264,7 @@ fn last_word(text: &str) -> String {
 
 fn judge_text(wanted: &str, records: &[String]) -> (DnsState, Option<String>) {
     let version = wanted.split([' ', ';']).next().unwrap_or_default().to_lowercase();
-    // Other texts may stand at the same name; a DKIM record may leave its version out (RFC 6376 3.6.1).
+    // Other TXT records may have the same name, and a DKIM record may omit its version (RFC 6376 3.6.1).
     let of_the_kind = |text: &&String| {
         let text = text.trim_start().to_lowercase();
         (text.starts_with(&version) && !text[version.len()..].starts_with(|c: char| c.is_alphanumeric()))
@@ -271,7 +274,7 @@ fn judge_text(wanted: &str, records: &[String]) -> (DnsState, Option<String>) {
     let ok = match same.as_slice() {
         [] => return (DnsState::Missing, None),
         // RFC 7489 7.1: one of them is enough.
-        _ if wanted == TAKES_REPORTS => true,
+        _ if wanted == REPORT_AUTHORIZATION => true,
         [one] => match version.as_str() {
             "v=spf1" => spf_covers(one, wanted),
             _ => tags_cover(one, wanted),
@@ -286,12 +289,12 @@ fn judge_text(wanted: &str, records: &[String]) -> (DnsState, Option<String>) {
     (DnsState::Mismatch, Some(shown(&found.join(" | "))))
 }
 
-/// Every mechanism that is wanted is there; what is said of other hosts is the owner's choice, as long as it is no pass.
+/// Whether every wanted mechanism is present. The policy for other hosts is the owner's choice, unless it is a pass.
 fn spf_covers(found: &str, wanted: &str) -> bool {
     let terms = |text: &str| text.to_lowercase().split_whitespace().map(str::to_owned).collect::<Vec<_>>();
     let is_all = |term: &String| term.trim_start_matches(['+', '-', '~', '?']) == "all";
     let mut found = terms(found);
-    // RFC 7208 5.1: what stands behind `all` is never looked at.
+    // RFC 7208 5.1: mechanisms after `all` are never evaluated.
     found.truncate(found.iter().position(is_all).map_or(usize::MAX, |at| at + 1));
     let passes_all = found.iter().any(|term| term == "all" || term == "+all");
     let has = |term: &String| {
@@ -343,7 +346,7 @@ fn tags(text: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Every tag that is wanted is there with that value; more may be said.
+/// Whether every wanted tag is present with its value. Further tags are allowed.
 fn tags_cover(found: &str, wanted: &str) -> bool {
     let has = tags(found);
     let strictness = |policy: &str| ["none", "quarantine", "reject"].iter().position(|p| *p == policy);
@@ -364,22 +367,23 @@ fn tags_cover(found: &str, wanted: &str) -> bool {
     })
 }
 
-/// Printable, and not too long.
+/// Replaces control characters, and truncates.
 fn shown(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).take(MAX_FOUND).collect()
 }
 
-/// The host that records lead others to: that of the MX. None where the MailCluster has no hostname.
+/// The target of the MX record; `None` if the MailCluster has no hostname.
 pub fn host_of(records: &[DnsRecord]) -> Option<String> {
     records.iter().find(|record| record.type_ == "MX").map(|record| last_word(&record.value))
 }
 
-/// What to do about a host that has no address.
+/// The message for a host without address records.
 pub fn no_address(host: &str) -> String {
     format!("{host} has no address: publish an A or AAAA record for it with the MailCluster's public address")
 }
 
-/// Whether all records are as they should be, and lead somewhere. `address`: what was found of the addresses of their host, [`host_of`].
+/// The condition that says whether all records are published and their host resolves. `address` is the lookup result
+/// for [`host_of`].
 pub fn verified(records: &[DnsRecord], address: DnsState) -> Observed {
     let host = host_of(records);
     let records: Vec<&DnsRecord> = records.iter().filter(|record| !may_be_needless(record)).collect();
@@ -431,14 +435,14 @@ fn named(records: &[&DnsRecord]) -> String {
     text
 }
 
-/// Whether the record of a key is seen wherever it is wanted, at a domain and its aliases: mail of each is signed with it.
+/// Whether a key's record is published for the domain and all of its aliases, whose mail it also signs.
 pub fn is_key_seen(records: &[DnsRecord], selector: &str) -> bool {
     let place = format!("{selector}._domainkey.");
     let mut of_key = records.iter().filter(|record| record.name.starts_with(&place)).peekable();
     of_key.peek().is_some() && of_key.all(|record| record.state == DnsState::Present)
 }
 
-/// Whether mail of the domain is signed with keys whose records are seen.
+/// The condition that says whether the domain's mail is signed with keys whose records are published.
 pub fn dkim_ready(keys: &[StoredKey], records: &[DnsRecord]) -> Observed {
     let signing: Vec<&StoredKey> =
         keys.iter().filter(|key| key.active.is_some() && key.retired.is_none()).collect();

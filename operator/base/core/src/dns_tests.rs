@@ -136,8 +136,8 @@ fn what_stands_in_dns_is_told_apart() {
         ("TXT", dmarc, vec!["V=DMARC1;p=reject;rua=mailto:e@x.org,mailto:d@x.org;pct=100"], Present),
         ("TXT", dmarc, vec!["v=DMARC1; p=none; rua=mailto:d@x.org"], Mismatch),
         ("TXT", dmarc, vec!["v=DMARC1; p=reject"], Mismatch),
-        ("TXT", TAKES_REPORTS, vec!["v=DMARC1;", "v=DMARC1; rua=mailto:d@x.org"], Present),
-        ("TXT", TAKES_REPORTS, vec!["google-site-verification=1"], Missing),
+        ("TXT", REPORT_AUTHORIZATION, vec!["v=DMARC1;", "v=DMARC1; rua=mailto:d@x.org"], Present),
+        ("TXT", REPORT_AUTHORIZATION, vec!["google-site-verification=1"], Missing),
     ] {
         let answer = Answer::Records(found.iter().map(|text| (*text).to_owned()).collect());
         let (is, shown) = judge(&record(type_, wanted), &answer);
@@ -178,7 +178,7 @@ fn a_domain_is_verified_without_a_record_that_may_be_needless() {
     ] {
         let spec = spec(&format!("{{domain: {domain}, dmarc: {{rua: {rua}}}}}"));
         let mut all = records(&spec, Some("mail.example.org"), &[]);
-        let is_consent = |record: &DnsRecord| record.value == TAKES_REPORTS;
+        let is_consent = |record: &DnsRecord| record.value == REPORT_AUTHORIZATION;
         assert!(all.iter().any(is_consent), "it is listed all the same");
         for record in &mut all {
             record.state = if is_consent(record) { DnsState::Missing } else { DnsState::Present };
@@ -239,7 +239,8 @@ fn a_key_is_seen_once_every_name_of_the_domain_has_its_record() {
     assert!(!is_key_seen(&all, "e2"));
 }
 
-/// As what is applied of a MailCluster: whoever has published them has to be told of a change.
+/// A snapshot test, as for a MailCluster's objects: users who have published these records must be notified of a
+/// change.
 #[test]
 fn what_is_to_be_published_changes_only_on_purpose() {
     let spec = spec(

@@ -1,8 +1,8 @@
 //! What is to be done for a cluster to have the number of partitions in its spec. Pure; the same for Kubernetes and for
 //! `quorumail dev`.
 //!
-//! The mailnodes' configuration keeps the number that the cluster was created with, so growth restarts nothing. A larger
-//! number is requested through the admin API, and the mailnodes do the rest.
+//! The mailnodes' configuration keeps the number that the cluster was created with, so growth restarts nothing. A
+//! larger number is requested through the admin API, and the mailnodes do the rest.
 
 use quorumail_proto::admin::ClusterStatus;
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-/// Name of the Lease of operators that look after all namespaces.
+/// The name of the Lease of operators that watch all namespaces.
 const LEASE_NAME: &str = "quorumail-operator";
-/// How long a record counts after it was last seen to change.
+/// How long a Lease stays valid after its last observed change.
 pub const LEASE_DURATION: Duration = Duration::from_secs(15);
 
-/// Name of the Lease of operators that look after this namespace alone, or after all when it is empty: those for different ones run beside
-/// each other, also in one namespace.
+/// The name of the Lease of operators that watch one namespace, or all if `watched` is empty. Operators that watch
+/// different namespaces can run side by side, even in the same namespace.
 pub fn lease_name(watched: &str) -> String {
     match watched {
         "" => LEASE_NAME.to_owned(),

@@ -1,4 +1,4 @@
-//! MailDomain: from what was observed to its status.
+//! Computes the status of a MailDomain.
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
 use quorumail_crds::{
@@ -9,12 +9,12 @@ use quorumail_crds::{
 
 use crate::accounts::renames;
 
-/// What is known of a domain besides its conditions; what is not known now stays as it was.
+/// Observations of a domain besides its conditions. An unknown value leaves the status as it was.
 #[derive(Debug, Default)]
 pub struct Facts {
-    /// As told by the mailnodes, when they were asked.
+    /// The number of mailboxes, if the mailnodes were queried.
     pub mailboxes: Option<u32>,
-    /// The records that it needs with what was found, when its keys are known.
+    /// The required records with their lookup results, if the domain's keys are known.
     pub records: Option<Vec<DnsRecord>>,
     /// The MTA-STS policy that goes with them.
     pub mta_sts_policy: Option<String>,
@@ -33,7 +33,7 @@ pub fn lacks_alias(reason: &str) -> bool {
     [reason::ALIAS_CONFLICT, reason::ALIAS_NOT_ALLOWED].contains(&reason)
 }
 
-/// The status of a domain.
+/// Merges new observations into a domain's status.
 pub fn status(domain: &MailDomain, observed: &[Observed], facts: Facts, now: Timestamp) -> MailDomainStatus {
     let old = domain.status.clone().unwrap_or_default();
     let mut observed = observed.to_vec();
@@ -53,7 +53,7 @@ pub fn status(domain: &MailDomain, observed: &[Observed], facts: Facts, now: Tim
     }
 }
 
-/// The status of a domain whose mailnodes cannot be asked: what was observed before stays beside what is `observed` now.
+/// The status of a domain whose mailnodes are unavailable. Earlier conditions stay, unless `observed` replaces them.
 pub fn waiting(domain: &MailDomain, observed: &[Observed], now: Timestamp) -> MailDomainStatus {
     let mut status = status(domain, observed, Facts::default(), now);
     let before = domain.status.iter().flat_map(|status| &status.conditions);

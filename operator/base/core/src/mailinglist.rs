@@ -1,4 +1,4 @@
-//! MailingList: from what was observed to its status.
+//! Computes the status of a MailingList.
 
 use k8s_openapi::jiff::Timestamp;
 use quorumail_crds::{
@@ -9,18 +9,18 @@ use quorumail_crds::{
 /// Addresses that a status names at most.
 const MAX_BOUNCING: usize = 100;
 
-/// What the mailnodes told about a list; what is not known now stays as it was.
+/// What the mailnodes report about a list. Without it, the status keeps its previous values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// To how many a message goes.
+    /// The number of recipients of a post.
     pub members: u32,
     /// Messages that wait for a moderator.
     pub held: u32,
-    /// Whose mail comes back for good.
+    /// The members whose mail bounces permanently.
     pub bouncing: Vec<String>,
 }
 
-/// The status of a list.
+/// Merges new observations into a list's status.
 pub fn status(
     list: &MailingList,
     observed: &[Observed],

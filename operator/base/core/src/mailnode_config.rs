@@ -40,21 +40,21 @@ pub mod port {
     pub const SMTP: u16 = Port::SmtpMx as u16;
     /// Submission with STARTTLS. RFC 6409.
     pub const SUBMISSION: u16 = Port::Submission as u16;
-    /// Submission with TLS from the start. RFC 8314 3.3.
+    /// Submission with implicit TLS. RFC 8314 3.3.
     pub const SUBMISSIONS: u16 = Port::SubmissionTls as u16;
     /// IMAP with STARTTLS.
     pub const IMAP: u16 = Port::Imap as u16;
-    /// IMAP with TLS from the start. RFC 8314 3.2.
+    /// IMAP with implicit TLS. RFC 8314 3.2.
     pub const IMAPS: u16 = Port::ImapTls as u16;
     /// ManageSieve with STARTTLS. RFC 5804 1.8.
     pub const MANAGESIEVE: u16 = Port::ManageSieve as u16;
-    /// POP3 with TLS from the start. RFC 8314 3.1.
+    /// POP3 with implicit TLS. RFC 8314 3.1.
     pub const POP3S: u16 = Port::Pop3Tls as u16;
     /// /livez, /readyz, /metrics.
     pub const HTTP: u16 = Port::Http as u16;
-    /// HTTP of the public parts alone.
+    /// HTTP, with only the public endpoints.
     pub const WEB: u16 = Port::Web as u16;
-    /// HTTPS of the public parts.
+    /// HTTPS, with the public endpoints.
     pub const HTTPS: u16 = Port::Https as u16;
     /// gRPC of the operator and the CLI, mutual TLS.
     pub const ADMIN: u16 = Port::Admin as u16;
@@ -68,21 +68,21 @@ pub mod port {
 pub struct MailnodeConfig {
     /// Unique for the cluster; nodes of another cluster are refused as peers.
     pub cluster: String,
-    /// The node's number; without it `--node` or the end of the environment variable POD_NAME.
+    /// The node's number. If absent, it comes from `--node`, or from the suffix of the environment variable POD_NAME.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<u64>,
-    /// SMTP banner, EHLO, Received.
+    /// The host name in the SMTP banner, EHLO and Received fields.
     pub hostname: String,
-    /// Journal and index.
+    /// The directory of the journal and the index.
     pub data_dir: String,
     /// Where the node listens.
     pub listen: Listen,
     /// All nodes, itself included.
     pub peers: Vec<Peer>,
-    /// Counts changes of `peers`; a newer list is taken up by nodes that run.
+    /// Counts changes of `peers`. Running nodes adopt a newer list.
     #[serde(default = "first_generation")]
     pub generation: u64,
-    /// The nodes that founded the cluster. They stay the same for ever.
+    /// The nodes that founded the cluster. They never change.
     #[serde(default)]
     pub founders: Vec<u64>,
     /// Number of partitions.
@@ -97,12 +97,12 @@ pub struct MailnodeConfig {
     /// Load balancers that may report their clients' addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy_protocol: Option<ProxyProtocol>,
-    /// How mail is accepted and sent on.
+    /// How mail is accepted and delivered.
     pub smtp: SmtpConfig,
     /// Spam and malware filtering.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filters: Option<FiltersConfig>,
-    /// For how long deleted mail is kept; without it as the mailnode has it.
+    /// How long deleted mail is kept. If absent, the mailnode's default applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_mail: Option<DeletedMailConfig>,
     /// Retention of the message trace.
@@ -131,11 +131,11 @@ pub struct MailnodeConfig {
     pub compaction: Option<RateConfig>,
 }
 
-/// For how long deleted mail is kept.
+/// The retention of deleted mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct DeletedMailConfig {
-    /// As `14d`.
+    /// A duration such as `14d`.
     pub keep: String,
 }
 
@@ -149,7 +149,7 @@ impl From<&quorumail_crds::mailcluster::DeletedMail> for DeletedMailConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Listen {
-    /// Address.
+    /// The address to bind to.
     pub host: String,
     /// Added to every port.
     #[serde(default)]
@@ -169,7 +169,7 @@ pub struct Peer {
     pub address: String,
     /// `host:port` of its admin service.
     pub admin: String,
-    /// Where it is; replicas are spread over zones.
+    /// Its zone. Replicas are spread over zones.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
     /// Whether its replicas are to move to other nodes.
@@ -185,7 +185,7 @@ fn first_generation() -> u64 {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TlsFiles {
-    /// For 9443 and 9444.
+    /// For the admin and peer ports, 9443 and 9444.
     pub internal: InternalTls,
     /// For SMTP and IMAP.
     pub public: PublicTls,
@@ -195,7 +195,7 @@ pub struct TlsFiles {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct InternalTls {
-    /// File with the authority's certificate.
+    /// File with the CA certificate.
     pub ca: String,
     /// File with the node's certificate.
     pub cert: String,
@@ -203,7 +203,7 @@ pub struct InternalTls {
     pub key: String,
 }
 
-/// What mail clients see.
+/// The certificate that mail clients see.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PublicTls {
@@ -213,16 +213,16 @@ pub struct PublicTls {
     pub key: String,
 }
 
-/// How mail is accepted and sent on.
+/// How mail is accepted and delivered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SmtpConfig {
     /// Bytes; larger messages are refused.
     pub max_message_size: u64,
-    /// Takes all mail for other systems.
+    /// The relay for all outbound mail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<RelayConfig>,
-    /// Take the mail for particular domains.
+    /// The relays for particular domains.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub relays: Vec<crate::relays_config::DomainRelayConfig>,
     /// Whether MTA-STS policies are honoured; if absent, they are.
@@ -246,7 +246,7 @@ pub struct SmtpConfig {
     /// When the sender of an undelivered message is warned, as `4h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay_warning: Option<String>,
-    /// Port of MX hosts; 25 but in tests.
+    /// The port of MX hosts: 25, except in tests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mx_port: Option<u16>,
     /// `host:port` of name servers, instead of those of the machine.
@@ -261,12 +261,12 @@ pub struct SmtpConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AuthenticationConfig {
-    /// Whether mail is refused where the domain of its author asks for it.
+    /// Whether mail is refused if the DMARC policy of its author's domain asks for that.
     pub enforce_dmarc: bool,
 }
 
 impl AuthenticationConfig {
-    /// As a MailCluster asks for it; none: mail is not checked.
+    /// The section for a MailCluster's setting; `None` if mail is not checked.
     pub fn of(handling: DmarcHandling) -> Option<Self> {
         match handling {
             DmarcHandling::None => None,
@@ -276,7 +276,7 @@ impl AuthenticationConfig {
     }
 }
 
-/// A server that takes all mail for other systems.
+/// A relay for all outbound mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RelayConfig {
@@ -289,7 +289,7 @@ pub struct RelayConfig {
     /// Whether connections start with a TLS handshake; if absent, the port decides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub implicit_tls: Option<bool>,
-    /// To log in with.
+    /// The user name for SMTP AUTH.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
     /// File that holds the password.
@@ -301,13 +301,13 @@ pub struct RelayConfig {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RetryConfig {
-    /// Until the second attempt.
+    /// The delay before the second attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initial: Option<String>,
-    /// Longest wait.
+    /// The longest delay between attempts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
-    /// Then the message is returned.
+    /// The time after which the message bounces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub give_up_after: Option<String>,
 }

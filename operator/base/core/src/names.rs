@@ -18,18 +18,18 @@ pub struct Names {
     pub nodes: String,
     /// ConfigMap.
     pub config: String,
-    /// Secret with the authority.
+    /// Secret with the internal CA.
     pub authority: String,
     /// Secret with the nodes' certificate.
     pub internal_tls: String,
     /// Secret with the operator's certificate.
     pub operator_tls: String,
-    /// Secret with the certificate that is self-signed or issued, and the Certificate by which it is asked for.
+    /// Secret with the self-signed or issued certificate, and the Certificate that requests it.
     pub public_tls: String,
 }
 
 impl Names {
-    /// From the name of the MailCluster.
+    /// Derives the names from that of the MailCluster.
     pub fn new(cluster: &str) -> Self {
         let with = |suffix: &str| format!("{cluster}-{suffix}");
         Self {
@@ -44,7 +44,7 @@ impl Names {
     }
 }
 
-/// The name that the mailnodes greet with.
+/// The host name in the mailnodes' greetings.
 pub fn hostname(cluster: &MailCluster) -> String {
     cluster.spec.hostname.clone().unwrap_or_else(|| service_host(cluster))
 }
@@ -74,14 +74,14 @@ pub fn client_host(cluster: &MailCluster, port: PublicPort) -> String {
     if cluster.spec.service.exposes(port) { service_host(cluster) } else { internal_host(cluster) }
 }
 
-/// `host:port` of a port of each of so many nodes, in the order of the nodes.
+/// `host:port` for each of the first `nodes` mailnodes, in order.
 pub fn addresses(cluster: &MailCluster, nodes: u64, port: u16) -> Vec<String> {
     let names = Names::new(&cluster.name_any());
     let namespace = cluster.namespace().unwrap_or_default();
     (0..nodes).map(|n| format!("{}-{n}.{}.{namespace}.svc:{port}", names.main, names.nodes)).collect()
 }
 
-/// Number of mailnodes that there may be: those that are asked for, and those that have not left yet.
+/// The number of mailnodes that may exist: the desired ones, and those that have not left yet.
 pub fn mailnodes(cluster: &MailCluster) -> u64 {
     let listed = cluster.status.as_ref().map_or(0, |status| status.nodes.len());
     u64::from(cluster.spec.nodes).max(u64::try_from(listed).unwrap_or(u64::MAX))
@@ -92,20 +92,20 @@ pub fn dkim_secret_name(domain: &MailDomain) -> String {
     format!("{}-dkim", domain.name_any())
 }
 
-/// Value of the label `app.kubernetes.io/name` of the pod.
+/// The label `app.kubernetes.io/name` of the pod that serves a backup volume.
 pub const VOLUME_APP: &str = "backup-volume";
-/// The only port.
+/// The port of the backup volume's server.
 pub const VOLUME_PORT: u16 = 9000;
 
-/// The zone alone, of what mailnodes are told of where they are.
-pub fn zone_label(told: &str) -> &str {
-    told.split('/').next().unwrap_or_default()
+/// The zone in a mailnode's location, which is the part before the first slash.
+pub fn zone_label(location: &str) -> &str {
+    location.split('/').next().unwrap_or_default()
 }
 
 /// A namespace and a name in it.
 pub type Key = (String, String);
 
-/// Namespace and name.
+/// An object's namespace and name.
 pub fn key<K: Resource>(object: &K) -> Key {
     (object.meta().namespace.clone().unwrap_or_default(), object.meta().name.clone().unwrap_or_default())
 }

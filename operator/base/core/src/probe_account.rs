@@ -1,7 +1,8 @@
-//! The mailboxes that probes send to: one of a domain at a time, made by whoever probes, for an hour, seen by nobody else.
+//! Temporary mailboxes for probes. The prober creates one per domain at a time, uses it for an hour, and no user sees
+//! it.
 //!
-//! Each has an address that cannot be guessed, so that it is never one of a person, and goes with all that was ever in it:
-//! deleted mail is not kept. What a probe leaves behind that was ended in the middle is known by its revision, and removed.
+//! Each has an unguessable address, so it never collides with a user's, and is deleted without keeping any mail. The
+//! mailbox of an interrupted probe is recognized by its revision, and removed.
 
 use std::time::Duration;
 
@@ -16,36 +17,36 @@ use quorumail_proto::admin::{
 
 use crate::directory::hash_of_random;
 
-/// Times that the mailbox is put while no majority takes it, and the pause between.
+/// Attempts to write the mailbox while no majority is available, and the pause between them.
 const ATTEMPTS: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A mailbox for probes.
 pub struct Account {
-    /// Also the name to log in with.
+    /// Also the login name.
     pub address: Address,
-    /// Random; kept nowhere.
+    /// Random, and never stored.
     pub password: String,
 }
 
-/// Why there is no mailbox.
+/// Why a probe mailbox could not be created or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum AccountError {
-    /// The mailnodes could not be asked.
+    /// The mailnodes could not be reached.
     #[error(transparent)]
     Admin(#[from] AdminError),
-    /// They did not take it.
+    /// The mailnodes rejected the change.
     #[error("the probe mailbox was rejected: {0}")]
     Refused(String),
-    /// The domain has no address of this form.
+    /// The generated address is not valid in this domain.
     #[error("{0} is not a valid address")]
     Address(String),
-    /// The hash of the password.
+    /// Hashing the password failed.
     #[error("failed to hash a password: {0}")]
     Hash(argon2::Error),
 }
 
-/// Makes a mailbox in `domain`, and removes the one before.
+/// Creates a mailbox in `domain`, and removes the previous one.
 pub async fn make(
     admin: &AdminClient,
     domain: &str,
@@ -69,7 +70,7 @@ pub async fn make(
     Ok(Account { address, password })
 }
 
-/// Removes a mailbox, and what is in it.
+/// Removes a mailbox with all of its mail.
 pub async fn remove(admin: &AdminClient, account: &Account) -> Result<(), AccountError> {
     apply(admin, vec![removal(&account.address)]).await
 }

@@ -1,7 +1,7 @@
 //! Cron expressions in a time zone. Pure: every instant is passed in.
 //!
-//! A time of day that the clocks jump over happens right after the jump; one that they pass twice happens the first time.
-//! Expressions that say "every so often" (`*/30 * * * *`) follow the time that passes instead.
+//! A time of day that a daylight saving change skips fires right after the change, and a repeated one fires the first
+//! time. Interval expressions such as `*/30 * * * *` follow elapsed time instead.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use croner::{
 };
 use jiff::{Timestamp, tz::TimeZone};
 
-/// Spans in which missed instants are looked for, one after the other: each has few, whatever the expression says.
+/// Successively longer periods in which to search for a missed instant. Each search then visits few instants, whatever
+/// the expression.
 const LOOK_BACK: [Duration; 4] = [
     Duration::from_secs(3_600),
     Duration::from_secs(86_400),
@@ -19,16 +20,16 @@ const LOOK_BACK: [Duration; 4] = [
     Duration::from_secs(10 * 366 * 86_400),
 ];
 
-/// Why there is no schedule.
+/// Why a schedule is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ScheduleError {
-    /// The expression cannot be read.
+    /// The expression cannot be parsed.
     #[error(
         "schedule {0:?} is not a valid cron expression ({1}); use minute, hour, day of month, month, day of week, as \
          in \"0 3 * * *\""
     )]
     Expression(String, String),
-    /// It never happens, as `0 0 30 2 *`.
+    /// It never matches, like `0 0 30 2 *`.
     #[error("schedule {0:?} never matches a date; correct its days and months")]
     Never(String),
     /// The time zone is not known.
@@ -36,7 +37,7 @@ pub enum ScheduleError {
     Zone(String),
 }
 
-/// When something is due.
+/// A cron expression with its time zone.
 #[derive(Debug, Clone)]
 pub struct Schedule {
     cron: Cron,
@@ -44,8 +45,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Reads a cron expression of five fields, or `@daily` and the like, and the name of a time zone. `now`: only an
-    /// expression that happens again after it is taken.
+    /// Parses a cron expression of five fields, or a shortcut such as `@daily`, and the name of a time zone. The
+    /// expression must match some instant after `now`.
     pub fn parse(expression: &str, zone: &str, now: Timestamp) -> Result<Self, ScheduleError> {
         let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
         let cron = parser
@@ -64,7 +65,7 @@ impl Schedule {
         &self.zone
     }
 
-    /// The first instant after `instant`; `None`: never, within the years that the calendar is searched.
+    /// The first match after `instant`; `None` if there is none within the years that are searched.
     pub fn next_after(&self, instant: Timestamp) -> Option<Timestamp> {
         let from = instant.to_zoned(self.zone.clone());
         let found = self.cron.find_next_occurrence(&from, false).ok()?.timestamp();
@@ -149,7 +150,7 @@ mod tests {
             // Nothing was missed.
             ("0 3 * * *", "2026-11-25T02:00:00Z", "2026-11-25T12:00:00Z", None),
             ("0 3 * * *", "2026-11-20T02:00:00Z", "2026-11-25T12:00:00Z", Some("2026-11-25T02:00:00Z")),
-            // The bound itself counts at its end and not at its beginning.
+            // The interval includes its end, but not its start.
             ("0 3 * * *", "2026-11-24T02:00:00Z", "2026-11-25T02:00:00Z", Some("2026-11-25T02:00:00Z")),
             ("* * * * *", "2020-01-01T00:00:00Z", "2026-11-25T12:00:30Z", Some("2026-11-25T12:00:00Z")),
             ("0 0 1 1 *", "2020-01-01T00:00:00Z", "2026-11-25T12:00:00Z", Some("2025-12-31T23:00:00Z")),

@@ -6,14 +6,14 @@ pub use quorumail_password::{
     strip_bom,
 };
 
-/// Keys of TLS Secrets.
+/// Key of a TLS Secret: the CA certificate.
 pub const CA_KEY: &str = "ca.crt";
 /// Certificate chain.
 pub const CERT_KEY: &str = "tls.crt";
 /// Private key.
 pub const KEY_KEY: &str = "tls.key";
 
-/// A text from a Secret.
+/// A Secret's value as UTF-8 text.
 pub fn text(secret: &Secret, key: &str) -> Option<String> {
     let ByteString(bytes) = secret.data.as_ref()?.get(key)?;
     String::from_utf8(bytes.clone()).ok()
@@ -22,11 +22,11 @@ pub fn text(secret: &Secret, key: &str) -> Option<String> {
 /// Key of the value in the Secret: the keys with their history, JSON.
 pub const DKIM_KEYS: &str = "keys.json";
 
-/// Key of the Secret with the credentials: who it is.
+/// Key of the Secret with the credentials: the access key id.
 pub const ACCESS_KEY: &str = "accessKeyId";
-/// Key of the Secret with the credentials: the secret.
+/// Key of the Secret with the credentials: the secret access key.
 pub const SECRET_KEY: &str = "secretAccessKey";
 /// Key of the Secret with the credentials: the token of temporary ones; optional.
 pub const SESSION_TOKEN: &str = "sessionToken";
-/// Key of the Secret with the authorities.
+/// Key of the Secret with the CA certificates.
 pub const CA: &str = "ca.crt";

@@ -1,9 +1,9 @@
-//! Who may use a MailCluster, and whose an entry of its directory is. Pure.
+//! Decides which namespaces may use a MailCluster, and which one owns each directory entry. Pure.
 //!
-//! A MailCluster serves its own namespace and those that it names in `spec.allowedNamespaces`. Every entry that is put for another
-//! namespace says so in its revision, which the mailnodes keep and list back: so what one namespace has is never handed to
-//! another because an object was deleted, was made earlier or lost its permission, and the mail of a deleted mailbox comes
-//! back to none but the namespace that it was deleted in. What comes out of a backup stays whose it was as well.
+//! A MailCluster serves its own namespace and those in `spec.allowedNamespaces`. An entry that is written for another
+//! namespace records that in its revision, which the mailnodes store and return. An entry therefore never passes to
+//! another namespace because an object was deleted, is older, or lost its permission. The mail of a deleted mailbox
+//! returns only to the namespace that deleted it, and restored entries keep their owner too.
 
 use kube::{Resource, ResourceExt as _};
 use quorumail_client::ownership::Owner;
@@ -20,7 +20,7 @@ const ALL_NAMESPACES: &str = "*";
 /// Which namespaces may use a MailCluster.
 #[derive(Debug, Clone)]
 pub struct Tenancy {
-    /// Namespace of the MailCluster; none where namespaces mean nothing.
+    /// The MailCluster's namespace; `None` where there are no namespaces.
     home: Option<String>,
     allowed: Vec<String>,
     domains: Vec<AllowedDomains>,
@@ -39,7 +39,7 @@ pub enum Claim {
 }
 
 impl Tenancy {
-    /// Of a MailCluster.
+    /// Reads the rules from a MailCluster's spec.
     pub fn of(cluster: &MailCluster) -> Self {
         Self {
             home: Some(cluster.namespace().unwrap_or_default()),
@@ -49,12 +49,12 @@ impl Tenancy {
         }
     }
 
-    /// Everything belongs to one and the same, whatever its namespace: for `quorumail dev`.
+    /// A single owner for everything, whatever its namespace: for `quorumail dev`.
     pub fn without_namespaces() -> Self {
         Self { home: None, allowed: Vec::new(), domains: Vec::new(), hosts: Vec::new() }
     }
 
-    /// Of a MailCluster in `home` that allows no other namespace.
+    /// The rules of a MailCluster in `home` that allows no other namespace.
     pub fn without_tenants(home: String) -> Self {
         Self { home: Some(home), ..Self::without_namespaces() }
     }
@@ -111,24 +111,24 @@ impl Tenancy {
         self.allows_namespace(object.meta().namespace.as_deref().unwrap_or_default())
     }
 
-    /// Whether what is in a namespace may use it.
+    /// Whether the objects in a namespace may use the MailCluster.
     pub fn allows_namespace(&self, namespace: &str) -> bool {
         self.home.as_deref().is_none_or(|home| home == namespace)
             || self.allowed.iter().any(|allowed| allowed == ALL_NAMESPACES || allowed == namespace)
     }
 
-    /// Whose the entry of an object is.
+    /// The owner of an object's directory entry.
     pub fn owner<K: Resource>(&self, object: &K) -> Owner {
         self.owner_in(object.meta().namespace.as_deref().unwrap_or_default())
     }
 
-    /// Whose an entry is whose object is or was in this namespace.
+    /// The owner of an entry whose object is or was in this namespace.
     pub fn owner_in(&self, namespace: &str) -> Owner {
         Owner::new(self.home.as_deref().is_some_and(|home| home != namespace).then(|| namespace.to_owned()))
     }
 
-    /// Whether an object may have an entry removed that is there, of this owner. Who may not use the MailCluster any more still
-    /// takes away what is surely his own.
+    /// Whether an object may remove an existing entry with this owner. A namespace that has lost its permission may
+    /// still remove the entries that are certainly its own.
     pub fn may_remove<K: Resource>(&self, object: &K, held_by: Option<&Owner>) -> bool {
         let owner = self.owner(object);
         match held_by {
@@ -138,8 +138,8 @@ impl Tenancy {
     }
 }
 
-/// The MailCluster that an object of `namespace` names in another one, where it may use it. Whether it exists is nobody's business
-/// who may not.
+/// Returns the MailCluster in another namespace that an object of `namespace` refers to, if it may use it. The refusal
+/// does not reveal whether the MailCluster exists.
 pub fn admitted<C: std::ops::Deref<Target = MailCluster>>(
     cluster: Option<C>,
     named: &ClusterRef,
@@ -157,7 +157,8 @@ pub fn admitted<C: std::ops::Deref<Target = MailCluster>>(
     })
 }
 
-/// What somebody is told who names a MailCluster of another namespace than `watched`, the only one that the operator looks after.
+/// The condition for an object that names a MailCluster outside `watched`, the only namespace that the operator
+/// watches.
 pub fn out_of_sight(named: &ClusterRef, watched: &str) -> Observed {
     let text = format!(
         "this operator watches only namespace {watched}, and MailCluster {}/{} is in another: correct clusterRef, or \
@@ -168,7 +169,7 @@ pub fn out_of_sight(named: &ClusterRef, watched: &str) -> Observed {
     Observed::no(kind::READY, reason::CLUSTER_NOT_FOUND, text)
 }
 
-/// What somebody is told who asks for a name that another namespace has.
+/// The condition for an object that claims a name which another namespace has.
 pub fn taken(what: &str, name: &str) -> Observed {
     let text = format!(
         "{what} {name} is already in use; choose another, or contact the MailCluster's administrator"

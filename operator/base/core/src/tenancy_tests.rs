@@ -42,7 +42,7 @@ fn object<K: serde::de::DeserializeOwned>(
 const DELETED: &str = ", deletionTimestamp: '2026-01-01T00:00:00Z'";
 const PAUSED: &str = ", annotations: {quorumail.io/paused: 'true'}";
 
-/// What one MailCluster is asked.
+/// The resources that refer to one MailCluster, and its directory.
 #[derive(Default)]
 struct World {
     domains: Vec<Arc<MailDomain>>,
@@ -105,8 +105,8 @@ impl World {
         plan(&self.domains, &self.mailboxes, &self.lists, &credentials, &keys, &self.listing, &tenancy)
     }
 
-    /// Of each object, in the order of its path, what is decided in one word.
-    fn told(&self, allowed: &str) -> String {
+    /// The verdict on each object in one word, ordered by path.
+    fn verdict_words(&self, allowed: &str) -> String {
         let word = |verdict: &Verdict| match verdict {
             Verdict::Wanted => "wanted".to_owned(),
             Verdict::Outside => "outside".to_owned(),
@@ -209,7 +209,7 @@ fn a_claim_of_what_another_namespace_has_fails() {
             "a/d leaving, b/d Conflict",
         ),
     ] {
-        assert_eq!(world.told("a, b"), expected, "{what}");
+        assert_eq!(world.verdict_words("a, b"), expected, "{what}");
     }
 }
 
@@ -282,7 +282,7 @@ fn addresses_are_for_the_namespace_that_has_the_domain() {
             "a/d wanted, a/m wanted",
         ),
     ] {
-        assert_eq!(world.told("a, b"), expected, "{what}");
+        assert_eq!(world.verdict_words("a, b"), expected, "{what}");
     }
 }
 
@@ -313,13 +313,13 @@ fn what_a_namespace_has_stays_as_it_is_when_it_is_taken_off() {
     assert!(plan.verdicts.values().all(|verdict| *verdict == Verdict::Outside), "{:?}", plan.verdicts);
     let key = FingerprintKey::derive("k");
     assert_eq!(diff(&plan.desired, &world.listing, &key, Orphans::RemoveEmptyDomains), []);
-    // Not even a domain without mailboxes goes, which it does when nobody wants it.
+    // Even a domain without mailboxes stays, although an orphaned one would be removed.
     let empty = World::default().domain("a/d", 1, "domain: x.org", "").held("x.org", "a");
     assert_eq!(diff(&empty.plan("").desired, &empty.listing, &key, Orphans::RemoveEmptyDomains), []);
     let nobodys = World::default().held("x.org", "a");
     let steps = diff(&nobodys.plan("").desired, &nobodys.listing, &key, Orphans::RemoveEmptyDomains);
     assert_eq!(steps, [Step::DeleteDomain("x.org".to_owned())]);
-    // An operator that looks after the MailCluster's namespace alone does not see whether somebody wants it.
+    // An operator that watches only the MailCluster's namespace cannot see whether a tenant still declares it.
     let mut plan = nobodys.plan("");
     plan.leave_tenants(&nobodys.listing);
     assert_eq!(diff(&plan.desired, &nobodys.listing, &key, Orphans::RemoveEmptyDomains), []);
@@ -349,7 +349,7 @@ fn a_deleted_object_takes_away_what_is_its_own_and_nothing_else() {
     ] {
         let mut world = world;
         world.listing.mailboxes.insert("bulk@x.org".to_owned(), MailboxEntry::default());
-        assert_eq!(world.told("a, b"), expected, "{what}");
+        assert_eq!(world.verdict_words("a, b"), expected, "{what}");
         let plan = world.plan("a, b");
         if !expected.starts_with("a/") {
             assert!(
@@ -357,13 +357,13 @@ fn a_deleted_object_takes_away_what_is_its_own_and_nothing_else() {
                 "{what}"
             );
         }
-        // A namespace that was taken off may still go.
-        assert_eq!(world.told(""), expected, "{what}, taken off");
+        // A namespace that has lost its permission may still remove its entries.
+        assert_eq!(world.verdict_words(""), expected, "{what}, taken off");
     }
     let stranger = World::default().mailbox("c/m", 1, "address: bulk@x.org", DELETED);
     let mut stranger = stranger.held("x.org", "a");
     stranger.listing.mailboxes.insert("bulk@x.org".to_owned(), MailboxEntry::default());
-    assert_eq!(stranger.told("a"), "c/m released");
+    assert_eq!(stranger.verdict_words("a"), "c/m released");
 }
 
 #[test]
@@ -396,7 +396,7 @@ fn a_domain_that_asks_for_an_alias_of_anothers_goes_on_without_it() {
         .domain("b/d", 1, "domain: y.org", "")
         .held("x.org", "a")
         .held("y.org", "b");
-    assert_eq!(world.told("a, b"), "a/d AliasConflict, b/d wanted");
+    assert_eq!(world.verdict_words("a, b"), "a/d AliasConflict, b/d wanted");
     let plan = world.plan("a, b");
     let steps =
         diff(&plan.desired, &world.listing, &FingerprintKey::derive("k"), Orphans::RemoveEmptyDomains);
@@ -417,20 +417,20 @@ fn the_aliases_of_a_domain_are_free_once_it_is_put_without_them() {
 #[test]
 fn a_cluster_that_does_not_exist_and_one_that_does_not_allow_it_say_the_same() {
     let named = ClusterRef { name: "main".to_owned(), namespace: Some("mail".to_owned()) };
-    let told = |allowed: Option<&str>, namespace: &str| {
+    let admit = |allowed: Option<&str>, namespace: &str| {
         admitted(allowed.map(cluster).map(Box::new), &named, namespace)
             .map(|_| ())
             .map_err(|observed| observed.message)
     };
-    let missing = told(None, "a").unwrap_err();
+    let missing = admit(None, "a").unwrap_err();
     assert_eq!(
         missing,
         "there is no MailCluster mail/main that allows namespace a: add a to its spec.allowedNamespaces, or correct clusterRef"
     );
-    assert_eq!(told(Some(""), "a").unwrap_err(), missing);
-    assert_eq!(told(Some("b"), "a").unwrap_err(), missing);
+    assert_eq!(admit(Some(""), "a").unwrap_err(), missing);
+    assert_eq!(admit(Some("b"), "a").unwrap_err(), missing);
     for allowed in ["a", "b, a", "'*'"] {
-        told(Some(allowed), "a").unwrap();
+        admit(Some(allowed), "a").unwrap();
     }
 }
 
@@ -464,7 +464,7 @@ fn what_comes_out_of_a_backup_is_whose_it_was() {
     let domains = world.listing.domains.values_mut().map(|entry| &mut entry.revision);
     let mailboxes = world.listing.mailboxes.values_mut().map(|entry| &mut entry.revision);
     domains.chain(mailboxes).for_each(|revision| *revision = Owner::restored(revision));
-    assert_eq!(world.told("a, b"), "a/d wanted, a/m wanted, b/d Conflict, b/m DomainNotFound");
+    assert_eq!(world.verdict_words("a, b"), "a/d wanted, a/m wanted, b/d Conflict, b/m DomainNotFound");
 }
 
 #[test]
@@ -481,7 +481,7 @@ fn a_namespace_cannot_grant_send_as_for_a_domain_of_another() {
     assert_eq!(granted("m@a.org"), ["*@a.org", "x@a.net"]);
     assert_eq!(granted("m@home.org"), ["x@elsewhere.example", "x@home.org"]);
     assert_eq!(
-        world.told("a, b"),
+        world.verdict_words("a, b"),
         "a/d wanted, a/m DomainNotFound, a/n wanted, mail/d wanted, mail/m DomainNotFound"
     );
 }
