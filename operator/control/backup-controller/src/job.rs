@@ -12,10 +12,10 @@ use quorumail_mail_controller::runtime::{
 };
 use quorumail_restore::RestoreError;
 
-/// What a run tells while it is under way.
+/// The progress of a running job, shared with the supervisor.
 pub type Progress<P> = Arc<Mutex<P>>;
 
-/// What a cluster is called in repositories, as its mailnodes tell it; one that is gone tells nothing.
+/// The cluster's UID in repositories, as its mailnodes report it; `None` if they do not.
 pub(crate) async fn told_uid(clients: &Clients, cluster: &MailCluster) -> Option<String> {
     let connection = clients.get(cluster).await.ok()?;
     let status = connection.admin.cluster_status().await.ok()?;

@@ -1,4 +1,4 @@
-//! The continuous archive of a BackupPolicy: what is told of it. Pure.
+//! Computes the status of a BackupPolicy's continuous archive. Pure.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,20 +13,20 @@ use quorumail_crds::{
 use quorumail_mail_controller::runtime::run_state::{Failure, in_words, problems};
 use quorumail_restore::archive::Archiving;
 
-/// What may be late on top of twice the lag that is asked: the mailnodes are asked only so often.
+/// The allowance on top of twice the configured lag, because the mailnodes are only polled periodically.
 const GRACE: Duration = Duration::from_secs(90);
 
-/// What was found in the bucket.
+/// The archive, as listed in the bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stored {
-    /// The newest stretch of time without a gap, any instant of which can be restored.
+    /// The newest restore window.
     pub window: Option<(Timestamp, Timestamp)>,
     /// Bytes of the archive.
     pub bytes: u64,
 }
 
 impl Stored {
-    /// The same without the instants that are older than `keep`: retention may take them away.
+    /// Trims the window to the last `keep`, because retention may delete older instants.
     pub fn kept(mut self, keep: Duration, now: Timestamp) -> Self {
         let since = now.checked_sub(keep).unwrap_or(Timestamp::MIN);
         self.window = self.window.map(|(earliest, latest)| (earliest.max(since).min(latest), latest));
@@ -34,28 +34,28 @@ impl Stored {
     }
 }
 
-/// What is known of an archive that is kept going.
+/// The observed state of a running archive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ArchiveState {
-    /// How far the mailnodes were when they were asked last; none before they answered.
+    /// The mailnodes' last status; `None` before their first response.
     pub archiving: Option<Archiving>,
-    /// Why they could not be told or asked the last time.
+    /// Why the last request to the mailnodes failed.
     pub failure: Option<Failure>,
-    /// When that was; none before the first time.
+    /// When that request was made; `None` before the first.
     pub at: Option<Timestamp>,
-    /// The latest instant up to which they ever said that everything acknowledged is in the bucket. They forget it with a
-    /// restart, and it stays true.
+    /// The latest instant that the mailnodes have ever reported as fully archived. They forget it on a restart, but it
+    /// stays true.
     pub through: Option<Timestamp>,
-    /// What was last found in the bucket; none before it was looked up.
+    /// The last listing of the bucket; `None` before the first.
     pub stored: Option<Stored>,
-    /// What `through` was when that was begun.
+    /// The value of `through` when that listing started.
     pub claimed: Option<Timestamp>,
-    /// Why it could not be looked up the last time.
+    /// Why the last listing failed.
     pub unseen: Option<Failure>,
 }
 
 impl ArchiveState {
-    /// Keeps what came of telling and asking the mailnodes.
+    /// Records the result of a request to the mailnodes.
     pub fn hear(&mut self, answer: Result<Archiving, Failure>, failure: Option<Failure>, at: Timestamp) {
         self.at = Some(at);
         match answer {
@@ -68,7 +68,8 @@ impl ArchiveState {
         }
     }
 
-    /// Keeps what was found in the bucket. `claimed`: what `through` was before it was looked up, which may take longer than an archive may lag.
+    /// Records a listing of the bucket. `claimed` is the value of `through` before the listing, which may take longer
+    /// than the allowed lag.
     pub fn see(&mut self, stored: Result<Stored, Failure>, claimed: Option<Timestamp>) {
         match stored {
             Ok(stored) => (self.stored, self.claimed, self.unseen) = (Some(stored), claimed, None),
@@ -76,15 +77,15 @@ impl ArchiveState {
         }
     }
 
-    /// The last instant that can be restored, where mailnodes say that they are much further: log in between was lost before
-    /// it was shipped.
+    /// The last restorable instant, if the mailnodes report being much further: the log in between was lost before it
+    /// was shipped.
     pub fn gap(&self, max_lag: Duration) -> Option<Timestamp> {
         let (_, latest) = self.stored?.window?;
         (age(self.claimed?, latest) > limit(max_lag)).then_some(latest)
     }
 }
 
-/// An archive that is further behind does not do what is asked of it.
+/// The lag above which an archive is unhealthy.
 fn limit(max_lag: Duration) -> Duration {
     max_lag.saturating_mul(2).saturating_add(GRACE)
 }
@@ -93,8 +94,8 @@ fn age(now: Timestamp, then: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(then)).unwrap_or_default()
 }
 
-/// Why a restore to an instant that has just passed is not begun: `through` is how far the archive is known to be. Not for one that it should
-/// have reached long ago, nor for one that is yet to come: the restore then tells what there is.
+/// Why a restore to a recent instant must wait for the archive, which has reached `through`. It does not wait for an
+/// instant that is long overdue or in the future: the restore then reports the available windows.
 pub fn not_there_yet(
     at: Timestamp,
     continuous: &Continuous,
@@ -108,40 +109,40 @@ pub fn not_there_yet(
     (!is_reached && !is_late && !is_to_come).then(|| Failure::new(reason::WAITING, text))
 }
 
-/// What is told.
+/// The archive's part of a BackupPolicy's status.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Report {
-    /// The condition; none where nothing is archived.
+    /// The condition; `None` if the policy has no archive.
     pub observed: Option<Observed>,
-    /// What would be lost now.
+    /// How far back changes would be lost if the cluster failed now.
     pub lag: Option<Duration>,
-    /// What can be restored, once that is known.
+    /// The restore window, once it is known.
     pub window: Option<RecoveryWindow>,
     /// Bytes of the archive in the bucket, once that is known.
     pub bytes: Option<u64>,
 }
 
-/// What is known.
+/// The input to [`report`].
 #[derive(Debug)]
 pub struct ObservedArchive<'a> {
-    /// What keeps the archive from being begun.
+    /// Why the archive cannot start.
     pub problem: Option<&'a Failure>,
-    /// Of the one that is kept going.
+    /// The state of the running archive.
     pub found: Option<&'a ArchiveState>,
-    /// The last instant known to be in the bucket before that one was begun.
+    /// The last instant known to be in the bucket before that archive started.
     pub before: Option<Timestamp>,
-    /// Now, for what nobody was asked about.
+    /// The current time, used if the mailnodes have not been polled.
     pub now: Timestamp,
 }
 
-/// Decides. What would be lost is told, and grows, whatever it is that keeps the archive from going on.
+/// Computes the archive's status. The lag is reported, and keeps growing, whatever has stalled the archive.
 pub fn report(policy: &BackupPolicy, seen: &ObservedArchive<'_>) -> Report {
     let Some(wanted) = &policy.spec.continuous else { return Report::default() };
     let max_lag = wanted.max_lag.duration();
     let found = seen.found.cloned().unwrap_or_default();
     let gap = found.gap(max_lag);
     let through = gap.or(found.through).or(seen.before);
-    // The archive of another policy tells how far it is.
+    // The policy that runs the archive reports its lag.
     let is_elsewhere = seen.problem.is_some_and(|problem| problem.reason == reason::CONFLICT);
     let lag = through.filter(|_| !is_elsewhere).map(|through| age(found.at.unwrap_or(seen.now), through));
     let window = found.stored.and_then(|stored| whole_seconds(stored.window?));
@@ -149,11 +150,11 @@ pub fn report(policy: &BackupPolicy, seen: &ObservedArchive<'_>) -> Report {
     Report { observed: Some(observed), lag, window, bytes: found.stored.map(|stored| stored.bytes) }
 }
 
-/// Since when retention leaves the archive that some BackupPolicies ask for: as long as the one that keeps most, and whatever a status
-/// tells that can be restored. None when none asks.
+/// The instant from which retention must keep the archive of these BackupPolicies: it covers the longest `keep`, and
+/// every window that a status advertises. `None` if no policy has an archive.
 ///
 /// # Errors
-/// While there are `unreadable` ones: retention would take the backups that their archive leads on from.
+/// If any policy is `unreadable`, because retention might delete the backups that its archive starts from.
 pub fn kept_since(
     policies: &[Arc<BackupPolicy>],
     unreadable: &[String],
@@ -171,13 +172,14 @@ pub fn kept_since(
     let asked = now.checked_sub(longest).unwrap_or(Timestamp::MIN);
     let told = policies.iter().filter_map(|policy| {
         let status = policy.status.as_ref()?;
-        // Without a lag it is no archive that the window is of.
+        // Without a lag, the window is not that of an archive.
         status.archive_lag.as_ref().and(status.recovery_window.as_ref()).map(|window| window.earliest.0)
     });
     Ok(told.chain([asked]).min())
 }
 
-/// A lag as the status tells it: in steps that grow, so that it is not written for ever for an archive that does not go on.
+/// Formats a lag for the status. The steps grow with it, so that a stalled archive does not cause constant status
+/// writes.
 pub fn in_steps(lag: Duration) -> String {
     let seconds = lag.as_secs();
     let step = match seconds {
@@ -198,7 +200,7 @@ fn observe(
 ) -> Observed {
     let kind = kind::ARCHIVING_HEALTHY;
     if let Some(failure) = problem.or(found.failure.as_ref()) {
-        // What has not begun is no failure.
+        // An archive that has not started yet has not failed.
         let status = (failure.reason != reason::NOT_YET).then_some(false);
         return Observed { kind, status, reason: failure.reason, message: failure.message.clone() };
     }
@@ -250,7 +252,7 @@ fn observe(
     }
 }
 
-/// The API keeps whole seconds: those within a stretch of time.
+/// Rounds a window inwards to whole seconds, the precision of the API.
 fn whole_seconds((earliest, latest): (Timestamp, Timestamp)) -> Option<RecoveryWindow> {
     let first = earliest.as_second() + i64::from(earliest.subsec_nanosecond() > 0);
     let time = |second| Timestamp::from_second(second).ok().map(Time);
@@ -299,7 +301,7 @@ mod tests {
         found
     }
 
-    /// Of a policy with `maxLag: 30s`, of which the status told the instant `before`.
+    /// The report for a policy with `maxLag: 30s`, whose status showed the instant `before`.
     fn told(
         problem: Option<&Failure>,
         found: Option<&ArchiveState>,
@@ -322,7 +324,7 @@ mod tests {
             (990, Some(980), true),
             (990, None, true),
             (990, Some(990), false),
-            // By the clock of who asks.
+            // The requester's clock may be ahead.
             (1_060, Some(990), true),
             (1_100, Some(990), false),
             (850, Some(840), true),
@@ -349,21 +351,21 @@ mod tests {
     #[test]
     fn the_lag_grows_whatever_keeps_the_archive_from_going_on() {
         let failure = |reason| Failure::new(reason, "what to do");
-        // The bucket does not answer: neither the operator nor the mailnodes, of which one has forgotten how far it was.
+        // Neither the operator nor the mailnodes can reach the bucket, and one mailnode has forgotten its position.
         let mut dark = found(Some(990), 17);
         dark.see(Err(failure("Unreachable")), dark.through);
         dark.hear(Ok(archiving(Some(985), 17)), None, at(1_300));
         assert_eq!(told(None, Some(&dark), None), (Some(false), "Unreachable", Some(310)));
         dark.hear(Ok(archiving(None, 0)), None, at(1_600));
         assert_eq!(told(None, Some(&dark), None).2, Some(610));
-        // The Secret is gone: they are asked and not told, and end in the end.
+        // The Secret is gone, so the mailnodes are only polled, and eventually stop.
         dark.hear(Ok(archiving(None, 0)), Some(failure(reason::SECRET_NOT_FOUND)), at(1_900));
         let expected = (Some(false), reason::SECRET_NOT_FOUND, Some(910));
         assert_eq!(told(None, Some(&dark), None), expected);
-        // None of them answers.
+        // No mailnode responds.
         dark.hear(Err(failure(reason::NOT_REACHABLE)), None, at(1_960));
         assert_eq!(told(None, Some(&dark), None).2, Some(970));
-        // The operator is new, and cannot begin, or knows nothing yet: what the status told counts.
+        // A new operator cannot start the archive, or has no data yet, so the previous status counts.
         let problem = failure(reason::CLUSTER_NOT_READY);
         let expected = (Some(false), reason::CLUSTER_NOT_READY, Some(1_000));
         assert_eq!(told(Some(&problem), None, Some(1_000)), expected);
@@ -447,11 +449,11 @@ mod tests {
         assert_eq!(since(&[Arc::new(policy(""))]), None);
         assert_eq!(since(&[asking("100000s", None)]), Some(at(900_000)));
         assert_eq!(since(&[asking("100000s", None), asking("200000s", None)]), Some(at(800_000)));
-        // It was told a while ago, or more was kept until then.
+        // The status is outdated, or `keep` used to be longer.
         assert_eq!(since(&[asking("100000s", Some(899_900))]), Some(at(899_900)));
         // There was a gap until then.
         assert_eq!(since(&[asking("100000s", Some(950_000))]), Some(at(900_000)));
-        // Nobody knows what that one asks.
+        // The retention of an unreadable policy is unknown.
         let hidden = kept_since(&[asking("100000s", None)], &["weekly".to_owned()], at(1_000_000));
         assert!(hidden.unwrap_err().message.starts_with("BackupPolicy weekly cannot be read"));
     }

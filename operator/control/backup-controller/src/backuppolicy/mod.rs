@@ -1,8 +1,8 @@
-//! BackupPolicy: which backup is due, which MailBackups go, and what is told of it. Pure.
+//! Plans a BackupPolicy: the backup that is due, the MailBackups to delete, and the status. Pure.
 //!
-//! Nothing counts as backed up before a MailBackup says so, and a MailBackup says so once its manifest was read back from
-//! the bucket. One that was missed is made up for once; one that failed is made again after a while that doubles; while one
-//! is under way no other is begun.
+//! A backup counts only once a MailBackup reports success, which it does after reading its manifest back from the
+//! bucket. Missed backups are made up for with a single one, and a failed one is retried with exponential backoff. No
+//! backup starts while another is running.
 
 pub mod archiving;
 pub mod rehearsal;
@@ -29,77 +29,77 @@ use quorumail_crds::{
 };
 use quorumail_mail_controller::runtime::run_state::left_out;
 
-/// MailBackups that failed of which the newest are kept.
+/// How many of the newest failed MailBackups are kept.
 const KEEP_FAILED: usize = 5;
-/// MailBackups that succeeded of which the newest are kept: their backups may be more.
+/// How many of the newest successful MailBackups are kept. The bucket may hold more backups.
 const KEEP_SUCCEEDED: usize = 100;
-/// Until a backup that failed is made again; it doubles with each failure in a row.
+/// The delay before a failed backup is retried. It doubles with each consecutive failure.
 const RETRY: Duration = Duration::from_secs(60);
-/// By how much the clocks of two operators may differ.
-const CLOCKS: Duration = Duration::from_secs(300);
-/// Doublings of it at most: half an hour.
+/// The tolerated clock difference between two operators.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
+/// The most doublings of [`RETRY`], which give about half an hour.
 const RETRY_DOUBLINGS: u32 = 5;
 
-/// What was found in the bucket when retention was applied.
+/// The contents of the bucket after retention was applied.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Stock {
     /// Names of the backups in it.
     pub ids: BTreeSet<String>,
-    /// Names of those that retention deleted since the operator started. What is merely not found may be in another bucket,
-    /// damaged, or of a MailCluster before this one.
+    /// Names of the backups that retention has deleted since the operator started. One that is merely absent may be in
+    /// another bucket, damaged, or of an earlier MailCluster.
     pub removed: BTreeSet<String>,
-    /// What can be restored.
+    /// The restore window.
     pub window: Option<RecoveryWindow>,
     /// Bytes of everything in it.
     pub stored_bytes: u64,
-    /// When that was.
+    /// When retention was applied.
     pub applied: Timestamp,
-    /// How many retention deleted then.
+    /// The number of backups that it deleted.
     pub deleted: u32,
-    /// Bytes that it gave back.
+    /// Bytes that it freed.
     pub freed_bytes: u64,
-    /// Why it gave none back: names of backups that cannot be read and may need anything, with the reason.
+    /// Unreadable backups, each with its reason. They prevent freeing space, because they may refer to any data.
     pub held_back: Vec<String>,
 }
 
-/// What is known about a policy.
+/// The input to [`plan`].
 #[derive(Debug)]
 pub struct ObservedPolicy<'a> {
-    /// Its MailBackups, those that people made for it too.
+    /// Its MailBackups, including manually created ones.
     pub backups: &'a [Arc<MailBackup>],
-    /// What keeps backups from being made, as a condition of type Ready.
+    /// Why backups cannot be taken, as a Ready condition.
     pub problem: Option<Observed>,
-    /// What retention found since the operator started.
+    /// The result of retention, if it has run since the operator started.
     pub stock: Option<&'a Stock>,
-    /// What was decided of it.
+    /// The plan for its retention.
     pub retention: &'a retention::Plan,
-    /// What was decided of its rehearsals.
+    /// The plan for its rehearsals.
     pub rehearsal: &'a rehearsal::Plan,
-    /// What is told of its archive.
+    /// The status of its archive.
     pub archive: &'a archiving::Report,
-    /// Now.
+    /// The current time.
     pub now: Timestamp,
 }
 
-/// What is to be done about a policy.
+/// The actions and the status for a policy.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     /// A backup that is due.
     pub create: Option<MailBackup>,
-    /// Names of MailBackups that go.
+    /// Names of the MailBackups to delete.
     pub delete: Vec<String>,
-    /// What is told once that is done.
+    /// The status to write afterwards.
     pub status: BackupPolicyStatus,
-    /// When to look again although nothing changed.
+    /// When to reconcile again if nothing changes.
     pub again: Option<Timestamp>,
 }
 
-/// Seconds are what the API keeps.
+/// Truncates to whole seconds, the precision of the API.
 fn seconds(instant: Timestamp) -> Timestamp {
     Timestamp::from_second(instant.as_second()).unwrap_or(instant)
 }
 
-/// Decides.
+/// Decides whether a backup is due and which MailBackups to delete, and computes the status.
 pub fn plan(policy: &BackupPolicy, seen: &ObservedPolicy<'_>) -> Plan {
     let old = policy.status.clone().unwrap_or_default();
     let now = seconds(seen.now);
@@ -159,7 +159,8 @@ pub fn plan(policy: &BackupPolicy, seen: &ObservedPolicy<'_>) -> Plan {
     Plan { create, delete: superfluous(policy, seen.backups, stock), status, again: next }
 }
 
-/// With an archive what it and the backups reach together, once that is known; else what the backups do.
+/// With an archive, the window of the archive and the backups together, once that is known. Otherwise that of the
+/// backups.
 fn recovery_window(
     old: &BackupPolicyStatus,
     seen: &ObservedPolicy<'_>,
@@ -167,15 +168,14 @@ fn recovery_window(
 ) -> Option<RecoveryWindow> {
     match (&seen.archive.window, seen.stock) {
         (Some(window), _) => Some(window.clone()),
-        // It was looked up, and there is none.
+        // The bucket was listed, and has no window.
         (None, _) if seen.archive.bytes.is_some() => None,
         (None, Some(stock)) if !archives => stock.window.clone(),
         _ => old.recovery_window.clone().or_else(|| seen.stock.and_then(|stock| stock.window.clone())),
     }
 }
 
-/// The status of a policy that is left alone: what was observed last, marked as paused. A rehearsal
-/// and retention that are under way go on.
+/// The status of a paused policy: the last observations, marked as paused. A running rehearsal or retention continues.
 pub fn paused(
     policy: &BackupPolicy,
     rehearsal: &rehearsal::Plan,
@@ -185,7 +185,7 @@ pub fn paused(
     let mut status = policy.status.clone().unwrap_or_default();
     status.retention.clone_from(&retention.status);
     status.next_schedule_time = None;
-    // The mailnodes are told no more, so nothing is known of their archive.
+    // The mailnodes are no longer polled, so the archive's state is unknown.
     status.archive_lag = None;
     status.conditions.retain(|old| old.type_ != kind::ARCHIVING_HEALTHY);
     let text = "backups, retention and rehearsals are paused by the annotation quorumail.io/paused; remove it to \
@@ -199,18 +199,18 @@ pub fn paused(
     status
 }
 
-/// Phase of a MailBackup; Pending while nothing was told yet.
+/// The phase of a MailBackup; Pending while it has no status.
 pub fn phase(backup: &MailBackup) -> Phase {
     backup.status.as_ref().map(|status| status.phase).unwrap_or_default()
 }
 
-/// Whether a MailBackup holds the next one up.
+/// Whether a MailBackup blocks the next one.
 pub fn is_active(backup: &MailBackup) -> bool {
     let waits = phase(backup) == Phase::Pending && is_paused(backup);
     !phase(backup).is_final() && !waits && backup.metadata.deletion_timestamp.is_none()
 }
 
-/// The MailBackup that is made when the schedule says so. Of two operators that make it, one finds it there.
+/// The scheduled MailBackup for an instant. Its name is deterministic, so two operators cannot both create it.
 fn backup(policy: &BackupPolicy, due: Timestamp) -> MailBackup {
     let name = format!("{}-{}", policy.name_any(), due.strftime("%Y%m%d-%H%M%S"));
     let mut backup =
@@ -233,7 +233,8 @@ fn backup(policy: &BackupPolicy, due: Timestamp) -> MailBackup {
     backup
 }
 
-/// The backup that is due because the history forked at `found_at`: nothing of the new history can be restored before it.
+/// The backup that is due because the history forked at `found_at`: nothing of the new history can be restored before
+/// it.
 pub(crate) fn backup_after_fork(
     policy: &BackupPolicy,
     backups: &[Arc<MailBackup>],
@@ -245,20 +246,21 @@ pub(crate) fn backup_after_fork(
     (!policy.spec.suspend && !is_done && !is_begun).then(|| backup(policy, due))
 }
 
-/// When a MailBackup that was made by schedule was due.
+/// When a scheduled MailBackup was due.
 fn scheduled_at(backup: &MailBackup) -> Option<Timestamp> {
     backup.annotations().get(SCHEDULED_ANNOTATION)?.parse().ok()
 }
 
-/// From the status, and from the MailBackups: one may have been made just before the operator was lost.
+/// The last scheduled time, from the status and the MailBackups: an operator may have died between creating one and
+/// writing the status.
 fn last_scheduled(
     old: &BackupPolicyStatus,
     backups: &[Arc<MailBackup>],
     now: Timestamp,
 ) -> Option<Timestamp> {
     let told = old.last_schedule_time.as_ref().map(|time| time.0);
-    // Clocks of operators differ a little; what lies further ahead was told by one that was wrong.
-    let ahead = now.checked_add(CLOCKS).unwrap_or(Timestamp::MAX);
+    // The operators' clocks differ slightly. A time further ahead came from a wrong clock.
+    let ahead = now.checked_add(MAX_CLOCK_SKEW).unwrap_or(Timestamp::MAX);
     backups.iter().filter_map(|backup| scheduled_at(backup)).chain(told).filter(|at| *at <= ahead).max()
 }
 
@@ -274,13 +276,13 @@ fn ended(backups: &[Arc<MailBackup>]) -> Vec<(Timestamp, &MailBackup)> {
     ended
 }
 
-/// When the last run ended, well or not.
+/// When the last run ended, successfully or not.
 pub fn last_ended(backups: &[Arc<MailBackup>]) -> Option<Timestamp> {
     ended(backups).first().map(|(finished, _)| *finished)
 }
 
-/// The last instant at which a backup was due, whether or not one could be begun; none where none are to be made. By a schedule
-/// that cannot be read one is due always: nothing else would tell that there are none.
+/// The last instant at which a backup was due, whether or not it could start; `None` if the policy is suspended or
+/// paused. With an invalid schedule one is always due, because nothing else would reveal the missing backups.
 pub fn last_due(policy: &BackupPolicy, now: Timestamp) -> Option<Timestamp> {
     if policy.spec.suspend || is_paused(policy) {
         return None;
@@ -303,7 +305,7 @@ pub fn last_successful(old: &BackupPolicyStatus, backups: &[Arc<MailBackup>]) ->
     told.into_iter().chain(found).max().map(Time)
 }
 
-/// When a backup is made again because the last ones failed. It goes on from what they sent, those too that took longer than they may.
+/// When to retry after failed backups. The retry reuses their uploads, even if they exceeded their deadline.
 fn retry_at(backups: &[Arc<MailBackup>]) -> Option<Timestamp> {
     let ended = ended(backups);
     let failures = ended.iter().take_while(|(_, backup)| phase(backup) == Phase::Failed).count();
@@ -311,20 +313,21 @@ fn retry_at(backups: &[Arc<MailBackup>]) -> Option<Timestamp> {
     ended.first()?.0.checked_add(RETRY * 2u32.pow(doublings)).ok()
 }
 
-/// Whether none of its backups are where they are to be, as was found after the last one was due: another place is named since,
-/// or somebody has deleted them.
+/// Whether retention found the target empty after the last backup was due: the target has changed, or the backups were
+/// deleted.
 fn has_none(seen: &ObservedPolicy<'_>, last: Timestamp) -> bool {
     let Some(stock) = seen.stock.filter(|stock| stock.ids.is_empty() && stock.applied > last) else {
         return false;
     };
     match ended(seen.backups).first() {
-        // One that failed is made again after its pause.
+        // A failed backup is retried after its own delay.
         Some((finished, backup)) => phase(backup) == Phase::Succeeded && *finished < stock.applied,
         None => true,
     }
 }
 
-/// MailBackups that say nothing that is still true, or more than a person reads. Those that people made are theirs.
+/// The MailBackups to delete: those whose backup was pruned, and those beyond the history limits. Manually created ones
+/// are kept.
 fn superfluous(policy: &BackupPolicy, backups: &[Arc<MailBackup>], stock: Option<&Stock>) -> Vec<String> {
     let ours = |backup: &MailBackup| {
         let owners = backup.owner_references();
@@ -351,7 +354,7 @@ fn superfluous(policy: &BackupPolicy, backups: &[Arc<MailBackup>], stock: Option
     delete
 }
 
-/// Whether retention deleted what a MailBackup made.
+/// Whether retention has deleted a MailBackup's backup.
 pub fn is_pruned(backup: &MailBackup, finished: Timestamp, stock: Option<&Stock>) -> bool {
     let id = backup.status.as_ref().and_then(|status| status.id.as_ref());
     stock.is_some_and(|stock| finished < stock.applied && id.is_some_and(|id| stock.removed.contains(id)))
@@ -402,7 +405,7 @@ fn last_backup(backups: &[Arc<MailBackup>], old: &[Condition]) -> Observed {
     let ended = ended(backups);
     let Some((_, backup)) = ended.first() else {
         return match find(old, kind) {
-            // The MailBackups were deleted; what they told stays.
+            // The MailBackups were deleted, so the condition keeps their last result.
             Some(told) if told.status == "True" => {
                 Observed::yes(kind, reason::SUCCEEDED, told.message.clone())
             }

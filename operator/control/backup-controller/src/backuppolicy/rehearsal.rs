@@ -1,8 +1,8 @@
-//! Rehearsals of a BackupPolicy: whether one is due, what became of the last one, what is told of it, and the MailCluster
-//! that it restores into. Pure.
+//! Plans the rehearsals of a BackupPolicy: whether one is due, the result of the last one, the status, and the
+//! MailCluster to restore into. Pure.
 //!
-//! What was begun is in the status of the BackupPolicy, so an operator that takes over knows of it: what it finds Running and
-//! does not run itself was interrupted, and is begun again with a MailCluster of its own.
+//! The BackupPolicy's status records a started rehearsal, so that a new operator knows of it. One that is Running there
+//! but not in this process was interrupted, and is restarted with a new MailCluster.
 
 use std::time::Duration;
 
@@ -23,14 +23,14 @@ use quorumail_crds::{
 };
 use quorumail_mail_controller::runtime::run_state::{Course, Failure, Step, in_words, left, step};
 
-/// Until a rehearsal that failed is made again; it doubles with each failure in a row.
+/// The delay before a failed rehearsal is retried. It doubles with each consecutive failure.
 const RETRY: Duration = Duration::from_secs(3_600);
-/// Doublings of it at most: sixteen hours.
+/// The most doublings of [`RETRY`], which give sixteen hours.
 const RETRY_DOUBLINGS: u32 = 4;
-/// One that is due and cannot be begun for so many seconds is overdue.
+/// A due rehearsal that cannot start for this many seconds is overdue.
 const OVERDUE: i64 = 3_600;
-/// Room that a mailnode needs beside mail, and for each byte of mail two: the journal, and its compaction.
-const LEAST_STORAGE: u64 = 2 << 30;
+/// Bytes that a mailnode needs besides mail. Each byte of mail needs two more, for the journal and its compaction.
+const MIN_STORAGE: u64 = 2 << 30;
 
 /// What a rehearsal has done so far.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub struct Figures {
     pub bytes: u64,
     /// Messages that were read back and are equal.
     pub compared: u64,
-    /// Messages of the queue and to mailing lists that came back, held.
+    /// Queue entries and list posts that were restored, as held.
     pub queued: u64,
     /// How long it took to send a message there and read it.
     pub delivery: Option<Duration>,
@@ -53,36 +53,36 @@ pub struct Figures {
     pub took: Duration,
 }
 
-/// Where a rehearsal is.
+/// The state of a rehearsal's task.
 #[derive(Debug, Clone, Copy)]
 pub enum Turn<'a> {
-    /// Not in this process.
+    /// Not running in this process.
     Away,
-    /// Under way in this process; with figures when they are to be told.
+    /// Running in this process, with its figures if they are due to be reported.
     Here(Option<&'a Figures>),
     /// It has ended.
     Ended(&'a Figures, &'a Result<(), Failure>),
 }
 
-/// What is known about the rehearsals of a policy.
+/// The input to [`plan`].
 #[derive(Debug)]
 pub struct ObservedRehearsals<'a> {
-    /// Where the one is that the status tells of.
+    /// The state of the rehearsal that the status records.
     pub turn: Turn<'a>,
     /// When the newest backup that succeeded was finished.
     pub last_backup: Option<Timestamp>,
-    /// What keeps one from being begun.
+    /// Why a rehearsal cannot start.
     pub problem: Option<&'a Failure>,
-    /// Now.
+    /// The current time.
     pub now: Timestamp,
 }
 
-/// What is to be done, and told.
+/// The action and the status for a policy's rehearsals.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Plan {
-    /// One is to be begun, and may take so long.
+    /// Start a rehearsal, with this time limit.
     pub begin: Option<Duration>,
-    /// The last one, or the one that is under way.
+    /// The running rehearsal, or else the last one.
     pub record: Option<RehearsalRecord>,
     /// When the last one that succeeded was finished.
     pub last_rehearsed: Option<Time>,
@@ -90,12 +90,12 @@ pub struct Plan {
     pub last_duration: Option<String>,
     /// When the next one is due.
     pub next: Option<Timestamp>,
-    /// The condition; none where nothing is rehearsed.
+    /// The condition; `None` if the policy has no rehearsals.
     pub observed: Option<Observed>,
 }
 
 impl Plan {
-    /// Puts what is told into a status, but for the condition.
+    /// Copies the rehearsal fields into a status, except the condition.
     pub fn tell(&self, status: &mut BackupPolicyStatus) {
         status.rehearsal.clone_from(&self.record);
         status.last_rehearsed_time.clone_from(&self.last_rehearsed);
@@ -104,11 +104,11 @@ impl Plan {
     }
 }
 
-/// Decides.
+/// Decides whether to start a rehearsal, and updates the record of the current one.
 pub fn plan(policy: &BackupPolicy, seen: &ObservedRehearsals<'_>) -> Plan {
     let old = policy.status.clone().unwrap_or_default();
     let now = Timestamp::from_second(seen.now.as_second()).unwrap_or(seen.now);
-    // Earlier versions told it in the record alone, which the next one replaces.
+    // Earlier versions kept the duration only in the record, which the next rehearsal replaces.
     let of_record =
         || old.rehearsal.as_ref().filter(|record| record.result == Phase::Succeeded)?.duration.clone();
     let mut plan = Plan {
@@ -117,13 +117,13 @@ pub fn plan(policy: &BackupPolicy, seen: &ObservedRehearsals<'_>) -> Plan {
         ..Plan::default()
     };
     let Some(spec) = &policy.spec.rehearsal else {
-        // One that was under way is ended with the wish for it.
+        // Removing `spec.rehearsal` cancels a running one.
         plan.record = old.rehearsal.filter(|record| record.result.is_final());
         return plan;
     };
     let mut record = old.rehearsal.clone();
     if let Some(record) = &mut record {
-        go_on(record, policy, seen, spec.deadline.duration(), &mut plan, now);
+        update_record(record, policy, seen, spec.deadline.duration(), &mut plan, now);
     }
     let schedule = match Schedule::parse(&spec.schedule, &policy.spec.time_zone, now) {
         Ok(schedule) => schedule,
@@ -136,7 +136,7 @@ pub fn plan(policy: &BackupPolicy, seen: &ObservedRehearsals<'_>) -> Plan {
     let is_running = record.as_ref().is_some_and(|record| !record.result.is_final());
     let rests = policy.spec.suspend || is_paused(policy);
     let mut due = None;
-    // What has ended is told first.
+    // A result is reported before the next rehearsal starts.
     if !is_running && !rests && !matches!(seen.turn, Turn::Ended(..)) {
         let retry = record.as_ref().and_then(retry_at);
         due = due_since(&schedule, record.as_ref(), seen);
@@ -157,8 +157,8 @@ pub fn plan(policy: &BackupPolicy, seen: &ObservedRehearsals<'_>) -> Plan {
     plan
 }
 
-/// What became of the one that the status tells of.
-fn go_on(
+/// Updates the status's record from the state of its task.
+fn update_record(
     record: &mut RehearsalRecord,
     policy: &BackupPolicy,
     seen: &ObservedRehearsals<'_>,
@@ -240,7 +240,8 @@ fn end(record: &mut RehearsalRecord, result: &Result<(), Failure>, now: Timestam
     }
 }
 
-/// Since when one is due by schedule. One that was begun covers every instant before it; the first is due once there is a backup.
+/// Since when a scheduled rehearsal is due. A started one covers all earlier instants, and the first is due once there
+/// is a backup.
 fn due_since(
     schedule: &Schedule,
     last: Option<&RehearsalRecord>,
@@ -252,7 +253,7 @@ fn due_since(
     }
 }
 
-/// When one that failed is made again.
+/// When to retry a failed rehearsal.
 fn retry_at(last: &RehearsalRecord) -> Option<Timestamp> {
     let doublings = last.failures.checked_sub(1)?.min(RETRY_DOUBLINGS);
     last.finished.as_ref()?.0.checked_add(RETRY * 2u32.pow(doublings)).ok()
@@ -300,7 +301,7 @@ fn observe(
             Observed::no(kind, reason::FAILED, format!("the rehearsal of backup {backup} failed: {error}"))
         }
         Phase::Pending | Phase::Running => match find(&old.conditions, kind) {
-            // What the one before came to counts until this one has ended.
+            // The previous result counts until this rehearsal has ended.
             Some(told) if told.status == "True" => {
                 Observed::yes(kind, reason::SUCCEEDED, told.message.clone())
             }
@@ -310,7 +311,7 @@ fn observe(
     }
 }
 
-/// A name that no other rehearsal has: a MailCluster of the same name would take over volumes that are about to go.
+/// A unique name for a rehearsal's MailCluster. A reused name would adopt volumes that are about to be deleted.
 pub fn cluster_name(policy: &BackupPolicy, now: Timestamp) -> String {
     format!("{}{:x}", name_prefix(policy), now.as_millisecond())
 }
@@ -322,7 +323,8 @@ pub(super) fn name_prefix(policy: &BackupPolicy) -> String {
     format!("rehearsal-{owner}-")
 }
 
-/// The MailCluster that is restored into: one mailnode like those of `like`, for so many partitions and bytes of mail.
+/// The temporary MailCluster to restore into: one mailnode configured as in `like`, sized for `partitions` and `bytes`
+/// of mail.
 pub fn throw_away(
     policy: &BackupPolicy,
     like: &MailCluster,
@@ -343,7 +345,7 @@ pub fn throw_away(
         storage_class_name: spec.storage.storage_class_name,
         deletion_policy: DeletionPolicy::Delete,
     };
-    // Nothing of the outside: no name of its own, no certificate, no load balancer, and no server that sends on.
+    // Isolate it: no hostname, certificate, load balancer or relay.
     spec.hostname = None;
     spec.tls = Tls::default();
     spec.service = ServiceSpec::default();
@@ -371,7 +373,7 @@ pub fn throw_away(
 }
 
 fn storage(bytes: u64) -> Size {
-    let gibibytes = bytes.saturating_mul(2).saturating_add(LEAST_STORAGE).div_ceil(1 << 30);
+    let gibibytes = bytes.saturating_mul(2).saturating_add(MIN_STORAGE).div_ceil(1 << 30);
     format!("{gibibytes}Gi").parse().expect("a number of gibibytes is a size")
 }
 

@@ -1,5 +1,5 @@
-//! What a rehearsal does: recovers the newest backup into a new MailCluster, sends and reads a message there, and compares all
-//! mail. It takes nothing away again: whatever of it is left when it is not under way any more goes by its label.
+//! Runs a rehearsal: recovers the newest backup into a new MailCluster, sends and reads a message there, and compares
+//! all mail. It does not clean up: the supervisor finds the MailCluster by its label, and deletes it after the run.
 
 use std::{
     sync::{
@@ -45,42 +45,42 @@ use crate::{
     verify_job::Copies,
 };
 
-/// Until the mailnode serves: a volume, an image and a first start.
+/// The time limit for the mailnode to serve, which covers provisioning a volume, pulling the image and the first start.
 const READY_TIMEOUT: Duration = Duration::from_secs(900);
 /// The first format level whose mailnodes can load a backup. Older ones get a logical restore.
 const RECOVERY_LEVEL: u32 = 4;
 /// Reasons of a recovery that will not finish.
 const FATAL: [&str; 3] = ["Damaged", "Missing", "NewerFormat"];
-/// How often it is looked at.
-const LOOK: Duration = Duration::from_millis(500);
+/// How often the MailCluster's readiness is checked.
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the message of the probe may take.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Times that the probe's mailbox is put when no majority takes it, and the pause between.
+/// Attempts to write the probe's mailbox while no majority is available, and the pause between them.
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_secs(1);
-/// Revision of the probe's domain and mailbox: no resource tells of them.
+/// The revision of the probe's domain and mailbox, which no resource declares.
 const REVISION: &str = "rehearsal";
 
-/// A rehearsal to be made.
+/// The inputs of one rehearsal.
 pub(crate) struct Rehearsal {
     /// For the API server.
     pub(crate) client: kube::Client,
     /// For the mailnodes.
     pub(crate) clients: Clients,
-    /// What is watched.
+    /// The caches of the watched resources.
     pub(crate) stores: Arc<Stores>,
-    /// Whose backups are proven.
+    /// The policy whose backups are tested.
     pub(crate) policy: Arc<BackupPolicy>,
-    /// What is backed up.
+    /// The backed-up cluster, whose spec is copied.
     pub(crate) like: Arc<MailCluster>,
-    /// Name of the MailCluster that is made.
+    /// The name of the MailCluster to create.
     pub(crate) name: String,
-    /// Whether mail is sent to it by port 25 as well.
+    /// Whether the probe also delivers through port 25.
     pub(crate) incoming: bool,
 }
 
 impl Rehearsal {
-    /// Does it all.
+    /// Rehearses the newest backup, checks its archive, and compares both with the source.
     pub(crate) async fn run(&self, progress: &Progress<Figures>) -> Result<(), Failure> {
         let begun = Instant::now();
         let namespace = self.policy.namespace().unwrap_or_default();
@@ -178,7 +178,7 @@ impl Rehearsal {
     }
 
     async fn make(&self, namespace: &str, backup: &BackupInfo, recovers: bool) -> Result<(), Failure> {
-        // The directory is none.
+        // The directory is not a partition.
         let partitions = u32::try_from(backup.groups.saturating_sub(1)).unwrap_or(u32::MAX);
         let mut cluster =
             throw_away(&self.policy, &self.like, &self.name, partitions, backup.counts.body_bytes);
@@ -195,7 +195,7 @@ impl Rehearsal {
         })
     }
 
-    /// Waits until it serves.
+    /// Waits until the MailCluster is Ready.
     async fn ready(&self, namespace: &str) -> Result<Arc<MailCluster>, Failure> {
         let reference = ObjectRef::new(&self.name).within(namespace);
         let mut until = Instant::now() + READY_TIMEOUT;
@@ -228,7 +228,7 @@ impl Rehearsal {
                 }
                 None => {}
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
         }
         let text = format!(
             "the rehearsal MailCluster was not Ready within {} s ({last}); check that Kubernetes has capacity for one \
@@ -291,7 +291,7 @@ impl Rehearsal {
         Ok(())
     }
 
-    /// Sends messages there, and reads them: how long that took.
+    /// Sends messages through the cluster and reads them. Returns the time taken.
     async fn probe(&self, connection: &Connection, cluster: &MailCluster) -> Result<Duration, Failure> {
         let failed = |text: String| {
             let text = format!(
@@ -342,7 +342,7 @@ pub(crate) async fn release_pins(
     Ok(())
 }
 
-/// RFC 2606 2: nobody's; and not one that a backup brought along.
+/// A domain that nobody owns (RFC 2606 2), and that no backup contains.
 fn unused_domain() -> String {
     format!("rehearsal-{:016x}.invalid", rand::random::<u64>())
 }

@@ -101,7 +101,7 @@ fn what_succeeded_is_recorded_with_its_figures() {
 fn how_long_the_last_one_that_succeeded_took_outlives_those_that_fail() {
     let mut policy = policy(Some(record(Phase::Running, after(0))));
     let ended = decide(&policy, Turn::Ended(&figures(), &Ok(())), None, after(90));
-    // As an earlier version left it: in the record alone.
+    // Earlier versions kept it only in the record.
     policy.status.get_or_insert_default().rehearsal = ended.record;
     decide(&policy, Turn::Away, None, after(HOUR)).tell(policy.status.get_or_insert_default());
     policy.status.get_or_insert_default().rehearsal = Some(record(Phase::Running, after(2 * HOUR)));
@@ -254,7 +254,7 @@ fn the_throw_away_cluster_is_small_alone_and_goes_with_its_policy() {
     let mut restored = cluster.clone();
     restored.metadata.owner_references = None;
     assert!(is_rehearsal(&restored), "it would deliver the queue of the backup");
-    // Somebody's own, whatever its label says.
+    // A user's own MailCluster, whatever its label says.
     let mut own = like;
     own.metadata.labels.clone_from(&cluster.metadata.labels);
     assert!(!is_rehearsal(&own));

@@ -1,9 +1,9 @@
-//! Retention of a BackupPolicy: when it is due, whether it may begin, and what is told of it. Pure.
+//! Plans the retention of a BackupPolicy: when it is due, whether it may start, and its status. Pure.
 //!
-//! It is applied after each backup, once a day, and when the policy was changed. What could not be done is tried again after
-//! a pause that doubles: somebody may read the repository for hours, and nothing may be removed meanwhile. It waits for
-//! backups and gives way to them, for they matter more. Before the first backup has succeeded it takes away what is left of those that
-//! failed long ago.
+//! Retention runs after each backup, once a day, and after a change of the policy. Failures are retried with
+//! exponential backoff, because a reader may lock out deletions for hours. Backups have priority, so retention waits
+//! for them and yields to them. Before the first successful backup, it deletes the remains of those that failed long
+//! ago.
 
 use std::time::Duration;
 
@@ -14,68 +14,68 @@ use quorumail_mail_controller::runtime::run_state::{Failure, problems};
 
 use super::Stock;
 
-/// How often it is applied when nothing else asks for it.
+/// How often retention runs without another trigger.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// Until it is tried again; it doubles with each failure in a row.
+/// The delay before a retry. It doubles with each consecutive failure.
 const PAUSE: Duration = Duration::from_secs(60);
 /// The longest such pause.
 const MAX_PAUSE: Duration = Duration::from_secs(3600);
-/// Times in a row that somebody else may hold the repository before that is told as a problem: after half an hour.
+/// Consecutive attempts that may find the repository locked before that is reported as a problem: half an hour.
 const MAX_BUSY_ATTEMPTS: u32 = 6;
-/// Reason of a repository that somebody else holds.
+/// The reason for a repository that another process has locked.
 const BUSY: &str = "Busy";
-/// Reason of space that is not given back.
+/// The reason for space that cannot be freed.
 const HELD_BACK: &str = "HeldBack";
 
-/// Where it is now.
+/// The state of retention's task.
 #[derive(Debug)]
 pub enum Turn<'a> {
-    /// Not under way.
+    /// Not running.
     Away,
-    /// Under way here.
+    /// Running in this process.
     Here,
-    /// It has just ended: the generation of the policy that it was applied for, and what it came to.
+    /// It has just ended: the policy generation that it ran for, and its result.
     Ended(Option<i64>, &'a Result<Stock, Failure>),
 }
 
-/// What is known.
+/// The input to [`plan`].
 #[derive(Debug)]
 pub struct ObservedRetention<'a> {
-    /// Where it is.
+    /// The state of its task.
     pub turn: Turn<'a>,
-    /// When the last backup that succeeded was finished; before there is one, when the last one ended that failed.
+    /// When the last successful backup finished or, before there is one, when the last failed one ended.
     pub last_backup: Option<Timestamp>,
-    /// What keeps it from being begun.
+    /// Why retention cannot start.
     pub problem: Option<&'a Failure>,
-    /// Now.
+    /// The current time.
     pub now: Timestamp,
 }
 
-/// What is to be done and told.
+/// The action and the status for a policy's retention.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Plan {
-    /// It begins now.
+    /// Whether to start it now.
     pub begin: bool,
-    /// It is due, and waits.
+    /// Whether it is due but blocked.
     pub waits: bool,
-    /// It has just ended, and MailBackups are to tell what became of their backups.
+    /// Whether it has just ended, so that MailBackups must be updated for their deleted backups.
     pub has_news: bool,
-    /// None before there is a backup.
+    /// The status; `None` before there is a backup.
     pub status: Option<RetentionStatus>,
-    /// What people are to do something about.
+    /// A problem that the administrator must act on.
     pub trouble: Option<String>,
-    /// When to look again although nothing changed.
+    /// When to reconcile again if nothing changes.
     pub next: Option<Timestamp>,
 }
 
-/// Decides.
+/// Decides whether to start retention, and computes its status.
 pub fn plan(policy: &BackupPolicy, seen: &ObservedRetention<'_>) -> Plan {
     let now = Timestamp::from_second(seen.now.as_second()).unwrap_or(seen.now);
     let old = policy.status.as_ref().and_then(|status| status.retention.clone()).unwrap_or_default();
     let mut status = match &seen.turn {
         Turn::Away | Turn::Here => old,
         Turn::Ended(generation, Ok(stock)) => applied(stock, *generation),
-        // It goes on when the backup has ended.
+        // It resumes after the backup has ended.
         Turn::Ended(_, Err(failure)) if failure.reason == reason::WAITING => old,
         Turn::Ended(generation, Err(failure)) => {
             failed(old, generation.or(policy.metadata.generation), failure, now)
@@ -85,7 +85,7 @@ pub fn plan(policy: &BackupPolicy, seen: &ObservedRetention<'_>) -> Plan {
     status.next = due.map(Time);
     let is_due = due.is_some_and(|due| due <= now) && !matches!(seen.turn, Turn::Here);
     let begin = is_due && seen.problem.is_none();
-    // What waits for another run goes on by itself.
+    // Waiting for another run needs no intervention.
     let stuck = seen.problem.filter(|problem| is_due && problem.reason != reason::WAITING);
     Plan {
         begin,
@@ -134,7 +134,7 @@ fn failed(
     }
 }
 
-/// When it is to be applied next; in the past when it should have been.
+/// When retention is next due; in the past if it is overdue.
 fn due(
     policy: &BackupPolicy,
     status: &RetentionStatus,
@@ -143,13 +143,13 @@ fn due(
 ) -> Option<Timestamp> {
     let last_backup = last_backup?;
     let told = status.next.as_ref().map(|next| next.0);
-    // What a person changed may be what was wrong. Without a status that tells, it was applied for an earlier generation.
+    // A change of the policy may have fixed the problem. A status without a generation stems from an earlier one.
     let is_changed =
         status.observed_generation != policy.metadata.generation && status != &RetentionStatus::default();
     let applied = status.applied.as_ref().map(|applied| applied.0);
     let after_backup = applied.is_none_or(|applied| last_backup > applied);
     if policy.spec.suspend {
-        // Those that exist are kept, but for what a backup that a person makes puts in the place of others.
+        // Existing backups are kept, unless a manual backup displaces them.
         let again = told.filter(|_| status.failures > 0).unwrap_or(last_backup);
         return after_backup.then_some(again);
     }
@@ -279,7 +279,7 @@ mod tests {
             (Some(Time(at(300))), Some(HELD_BACK))
         );
         assert!(plan.trouble.unwrap().ends_with("delete`: 20261125-1: backups/20261125-1 is damaged"));
-        // It is tried again as if all were well, and told no longer once it is.
+        // It runs again at the normal time, and the error is cleared once it succeeds.
         assert_eq!(plan.next, Some(at(300 + 86_400)));
         let mended = decide(&policy(Some(status)), Turn::Ended(Some(3), &Ok(stock(400))), 200, 401);
         assert_eq!((mended.trouble, mended.status.unwrap().error), (None, None));
@@ -308,7 +308,7 @@ mod tests {
         }
         assert_eq!(pauses, [60, 120, 240, 480, 960, 1_920, 3_600, 3_600, 3_600]);
         assert_eq!(troubled_after, Some(MAX_BUSY_ATTEMPTS));
-        // One that broke off does not tell for what it was applied, and is not begun at once again.
+        // An aborted run does not report its generation, and is not restarted immediately.
         let broken = decide(&policy, Turn::Ended(None, &busy), 200, now);
         assert!(!broken.begin && broken.next.is_some());
         // A change of the policy is tried at once.

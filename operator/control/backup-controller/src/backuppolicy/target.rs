@@ -1,4 +1,5 @@
-//! From a bucket in a spec, or a volume that is served as one, and the Secrets that it refers to, to what opens the repository in it.
+//! Builds a repository's configuration from a bucket in a spec, or a volume that is served as one, and the Secrets that
+//! it refers to.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
@@ -15,7 +16,7 @@ use quorumail_mail_controller::runtime::run_state::Failure;
 
 use super::volume;
 
-/// The bucket of a policy: the one that it names, or what its volume is served as.
+/// A policy's bucket: the one that it names, or the one that serves its volume.
 pub fn bucket_of(policy: &BackupPolicy) -> Result<backup::S3, Failure> {
     match (&policy.spec.target.s3, &policy.spec.target.volume) {
         (Some(s3), None) => Ok(s3.clone()),
@@ -24,12 +25,12 @@ pub fn bucket_of(policy: &BackupPolicy) -> Result<backup::S3, Failure> {
     }
 }
 
-/// A bucket, and the key of what is in it.
+/// A repository, as a spec describes it.
 #[derive(Debug, Clone, Copy)]
 pub struct Wanted<'a> {
-    /// Where.
+    /// The bucket.
     pub s3: &'a backup::S3,
-    /// With which key.
+    /// The reference to its encryption key.
     pub key: &'a EncryptionKeyRef,
 }
 
@@ -42,17 +43,17 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// Where a bucket and prefix are, to tell whether two runs meet there.
+/// Identifies a bucket and prefix, to detect runs that use the same repository.
 pub fn place(s3: &backup::S3) -> String {
     format!("{}/{}/{}", s3.endpoint.trim_end_matches('/'), s3.bucket, s3.prefix.trim_end_matches('/'))
 }
 
-/// The same of a policy; empty where its target is neither, with which no run begins.
+/// The [`place`] of a policy's target; empty for an invalid target, with which no run starts.
 pub fn place_of(policy: &BackupPolicy) -> String {
     bucket_of(policy).map(|s3| place(&s3)).unwrap_or_default()
 }
 
-/// Reads the Secrets.
+/// Reads the Secrets, and builds the repository's configuration.
 pub async fn open(
     client: &Client,
     namespace: &str,
@@ -79,7 +80,7 @@ pub async fn open(
     config(wanted, credentials, &key, ca.as_ref(), limits)
 }
 
-/// What is told of a Secret that is not there.
+/// The failure for a Secret that does not exist.
 pub fn missing(name: &str) -> Failure {
     Failure::new(reason::SECRET_NOT_FOUND, format!("Secret {name} does not exist; create it"))
 }

@@ -15,7 +15,7 @@ fn policy() -> BackupPolicy {
     serde_yaml::from_str(NIGHTLY).unwrap()
 }
 
-/// A MailBackup that was made by schedule, as the API server gives it back.
+/// A scheduled MailBackup, as the API server returns it.
 fn run(due: &str, phase: Phase, finished: Option<&str>) -> MailBackup {
     let mut backup = backup(&policy(), at(due));
     backup.status = Some(MailBackupStatus {
@@ -32,7 +32,7 @@ fn decide(policy: &BackupPolicy, backups: Vec<MailBackup>, now: &str) -> Plan {
     decide_with(policy, backups, None, now)
 }
 
-/// `stock`: what was found where the backups are.
+/// `stock` is what retention found in the bucket.
 fn decide_with(policy: &BackupPolicy, backups: Vec<MailBackup>, stock: Option<&Stock>, now: &str) -> Plan {
     let backups: Vec<_> = backups.into_iter().map(Arc::new).collect();
     plan(
@@ -85,7 +85,7 @@ fn the_first_backup_is_made_at_once_and_once() {
     let last = find(&plan.status.conditions, kind::LAST_BACKUP_SUCCEEDED).unwrap();
     assert_eq!((last.status.as_str(), plan.status.last_successful_time.is_none()), ("Unknown", true));
 
-    // The operator was lost before it wrote the status: the MailBackup tells.
+    // The operator died before it wrote the status, so the time comes from the MailBackup.
     let made = made.clone();
     let later = decide(&policy(), vec![made], "2026-11-25T17:48:30Z");
     assert_eq!(later.create, None);
@@ -156,11 +156,11 @@ fn a_backup_that_failed_is_made_again_after_a_while_that_doubles() {
     assert_eq!(condition(&plan, kind::LAST_BACKUP_SUCCEEDED), no(reason::FAILED));
     let message = &find(&plan.status.conditions, kind::READY).unwrap().message;
     assert!(message.contains("nightly-20261125-020000 failed: the bucket is on fire"), "{message}");
-    // It was made a moment ago and is not seen yet.
+    // It was created a moment ago, and is not in the cache yet.
     let mut made = policy();
     made.status = Some(decide(&policy(), failures(1), "2026-11-25T02:01:00Z").status);
     assert_eq!(decide(&made, failures(1), "2026-11-25T02:01:01Z").create, None);
-    // A success ends it.
+    // A success ends the retries.
     let mut runs = failures(1);
     runs.push(run("2026-11-25T02:01:00Z", Phase::Succeeded, Some("2026-11-25T02:02:00Z")));
     let plan = decide(&policy(), runs, "2026-11-25T02:10:00Z");
@@ -222,9 +222,9 @@ fn where_none_of_its_backups_are_one_is_made_at_once() {
         // Another bucket was named at noon.
         (vec![done.clone()], &[][..], "2026-11-25T12:00:01Z", true),
         (vec![done.clone()], &["id-2026-11-25T02:00:00Z"], "2026-11-25T12:00:01Z", false),
-        // It was looked up before the last one was done.
+        // The bucket was listed before the last backup finished.
         (vec![done.clone()], &[], "2026-11-25T02:02:00Z", false),
-        // The first one there failed, and is made again after a minute.
+        // The first backup in the new bucket failed, and is retried after a minute.
         (vec![done, failed], &[], "2026-11-25T12:01:40Z", false),
     ] {
         let stock = stock(ids, &[], applied);
@@ -234,7 +234,7 @@ fn where_none_of_its_backups_are_one_is_made_at_once() {
         let mut policy = policy();
         let first = planned(&policy);
         assert_eq!(first.create.is_some(), is_made, "{ids:?} {applied}");
-        // Made once, also while it is not seen yet.
+        // It is created only once, even while it is not in the cache yet.
         policy.status = Some(first.status);
         assert_eq!(planned(&policy).create, None, "{ids:?} {applied}");
     }
@@ -244,7 +244,7 @@ fn where_none_of_its_backups_are_one_is_made_at_once() {
 fn mailbackups_of_deleted_backups_go_and_those_of_people_stay() {
     let old = run("2026-11-23T02:00:00Z", Phase::Succeeded, Some("2026-11-23T02:03:00Z"));
     let kept = run("2026-11-24T02:00:00Z", Phase::Succeeded, Some("2026-11-24T02:03:00Z"));
-    // It ended after the bucket was looked at.
+    // It ended after the bucket was listed.
     let newer = run("2026-11-25T02:00:00Z", Phase::Succeeded, Some("2026-11-25T02:03:00Z"));
     let mut by_hand = run("2026-11-22T02:00:00Z", Phase::Succeeded, Some("2026-11-22T02:03:00Z"));
     by_hand.metadata.owner_references = None;
@@ -313,7 +313,7 @@ fn a_plan_that_was_carried_out_changes_nothing() {
 fn a_backup_is_due_whether_or_not_it_can_be_begun() {
     let now = at("2026-11-25T12:00:00Z");
     let due = |policy: &BackupPolicy| last_due(policy, now);
-    // Begun as it was due, and not begun for days.
+    // Started on time, and not started for days.
     assert_eq!(due(&with_last("2026-11-25T02:00:00Z")), Some(at("2026-11-25T02:00:00Z")));
     assert_eq!(due(&with_last("2026-11-20T02:00:00Z")), Some(at("2026-11-25T02:00:00Z")));
     // Broken from the beginning.

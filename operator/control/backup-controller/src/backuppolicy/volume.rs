@@ -1,7 +1,8 @@
-//! The Kubernetes objects of a BackupPolicy whose target is a volume: a pod that serves it as a bucket, which mailnodes and
-//! operator reach alike. Pure: from the resource, and what is stored, to what is applied.
+//! Builds the Kubernetes objects of a BackupPolicy whose target is a volume: a pod that serves the volume as a bucket
+//! to the mailnodes and the operator. Pure.
 //!
-//! The claim has no owner: no resource deletes a backup. Everything else goes with the policy and is made anew with it.
+//! The claim has no owner, so deleting a resource never deletes backups. All other objects are deleted and recreated
+//! with the policy.
 
 use std::collections::BTreeMap;
 
@@ -33,20 +34,20 @@ use quorumail_volume::{ACCESS_KEY_FILE, BUCKET, CERT_FILE, HEALTH_PATH, KEY_FILE
 
 /// Name of the only port.
 const PORT_NAME: &str = "s3";
-/// Keys of the Secret: the authority of the certificate, which clients trust, and its private key, which no pod sees.
+/// Keys of the Secret: the CA certificate, which clients trust, and its private key, which no pod mounts.
 const CA_CERT: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
 const DATA_DIR: &str = "/data";
 const CREDENTIALS_DIR: &str = "/etc/quorumail/credentials";
 const TLS_DIR: &str = "/etc/quorumail/tls";
-/// User and group of the server; also the group of the volume. That of mailnodes.
+/// User and group of the server, and the volume's group. The mailnodes use the same.
 const USER: i64 = 10_001;
-/// Requests that are under way have 20 s at the end; the rest is for a slow disk.
+/// Running requests get 20 s at shutdown; the rest is for a slow disk.
 const TERMINATION_SECONDS: i64 = 30;
 /// Longest name that a Service may have.
 const MAX_NAME: usize = 63;
 
-/// The name of everything that is made for a policy.
+/// The name of all objects of a policy's volume.
 pub fn name(policy: &BackupPolicy) -> String {
     const SUFFIX: &str = "-backup-volume";
     let policy = policy.name_any();
@@ -63,7 +64,7 @@ pub fn name(policy: &BackupPolicy) -> String {
     format!("{kept}-{}{SUFFIX}", &hash[..8])
 }
 
-/// The claim that is served; none where the target is no volume.
+/// The name of the claim to serve; `None` unless the target is a volume.
 pub fn claim_name(policy: &BackupPolicy) -> Option<String> {
     let volume = policy.spec.target.volume.as_ref()?;
     Some(volume.claim_name.clone().unwrap_or_else(|| name(policy)))
@@ -73,13 +74,13 @@ fn host(policy: &BackupPolicy) -> String {
     format!("{}.{}.svc", name(policy), policy.namespace().unwrap_or_default())
 }
 
-/// As what the volume is served.
+/// The bucket as which the volume is served.
 pub fn bucket(policy: &BackupPolicy) -> S3 {
     let secret = SecretRef { name: name(policy) };
     S3 {
         endpoint: format!("https://{}:{VOLUME_PORT}", host(policy)),
         bucket: BUCKET.to_owned(),
-        // Whoever mounts the claim finds the repository in the directory of the bucket.
+        // No prefix, so that a user who mounts the claim finds the repository in the bucket's directory.
         prefix: String::new(),
         region: REGION.to_owned(),
         credentials_secret_ref: secret.clone(),
@@ -89,7 +90,7 @@ pub fn bucket(policy: &BackupPolicy) -> S3 {
     }
 }
 
-/// Whose claim a policy wants to serve too, when somebody else does: of two that serve one claim, the one that was made first.
+/// The conflict, if an older policy serves the same claim.
 pub fn rival<'a>(policy: &BackupPolicy, all: impl IntoIterator<Item = &'a BackupPolicy>) -> Option<Failure> {
     let claim = claim_name(policy)?;
     let age = |policy: &BackupPolicy| (policy.creation_timestamp(), policy.uid());
@@ -106,7 +107,7 @@ pub fn rival<'a>(policy: &BackupPolicy, all: impl IntoIterator<Item = &'a Backup
     Some(Failure::new(reason::CONFLICT, text))
 }
 
-/// What the Secret should hold: what is stored and still good stays, the rest is made.
+/// The desired Secret. Stored values that are still valid are kept, and the rest is generated.
 pub fn secret(policy: &BackupPolicy, stored: Option<&Secret>, now: Timestamp) -> Result<Secret, PkiError> {
     let text = |key: &str| -> Option<String> {
         let ByteString(bytes) = stored?.data.as_ref()?.get(key)?;
@@ -116,7 +117,7 @@ pub fn secret(policy: &BackupPolicy, stored: Option<&Secret>, now: Timestamp) ->
     let of = name(policy);
     let authority = match pair(CA_CERT, CA_KEY) {
         Some(authority) if !pki::needs_renewal(&authority.cert, now) => authority,
-        // With the key that it has: nobody who trusts it has to be told.
+        // Renew it with the same key, so that clients keep trusting it.
         Some(authority) => {
             pki::renew_authority(&of, &authority, now).or_else(|_| pki::new_authority(&of, now))?
         }
@@ -159,7 +160,7 @@ fn selector(policy: &BackupPolicy) -> BTreeMap<String, String> {
     ])
 }
 
-/// Selects the pods.
+/// The label selector of the server's pods.
 pub fn pod_selector(policy: &BackupPolicy) -> String {
     format!("app.kubernetes.io/name={VOLUME_APP},{POLICY_LABEL}={}", policy.name_any())
 }
@@ -171,7 +172,7 @@ fn labels(policy: &BackupPolicy) -> BTreeMap<String, String> {
     labels
 }
 
-/// `owned`: it goes with the policy.
+/// With `owned`, the object is deleted with the policy.
 fn metadata(policy: &BackupPolicy, owned: bool) -> ObjectMeta {
     ObjectMeta {
         name: Some(name(policy)),
@@ -182,7 +183,7 @@ fn metadata(policy: &BackupPolicy, owned: bool) -> ObjectMeta {
     }
 }
 
-/// Whether an object that has our name is ours, as far as is told of it.
+/// Whether an object with our name belongs to this policy, judging by its metadata.
 pub fn is_ours(policy: &BackupPolicy, meta: &ObjectMeta, owned: bool) -> bool {
     match owned {
         true => {
@@ -206,18 +207,19 @@ pub(crate) fn is_orphan_of(policy: &BackupPolicy, meta: &ObjectMeta) -> bool {
         && label("app.kubernetes.io/managed-by") == Some(FIELD_MANAGER)
 }
 
-/// What is applied beside the Secret.
+/// The objects to apply, besides the Secret.
 #[derive(Debug, Clone)]
 pub struct Objects {
-    /// None where there is one by name.
+    /// `None` if the policy names an existing claim.
     pub claim: Option<PersistentVolumeClaim>,
-    /// Under which name the pod is reached.
+    /// Gives the pod a stable name.
     pub service: Service,
-    /// One pod: the next one begins when the one before has ended.
+    /// Runs one pod, and stops it before starting the next.
     pub deployment: Deployment,
 }
 
-/// Builds them; none where the target is no volume. `cluster`: what is backed up, whose scheduling and Secrets for images count.
+/// Builds the objects; `None` unless the target is a volume. `cluster` is the backed-up one, whose scheduling and image
+/// pull Secrets apply.
 pub fn build(
     policy: &BackupPolicy,
     cluster: Option<&MailCluster>,
@@ -371,7 +373,7 @@ fn container(image: &str, pull_policy: &str) -> Container {
             protocol: Some("TCP".to_owned()),
             ..ContainerPort::default()
         }]),
-        // What is held in memory is bounded; files that were written count until they are on the disk.
+        // The server's memory is bounded, but written files count towards the limit until they are flushed.
         resources: Some(ResourceRequirements {
             requests: quantities(&[("cpu", "50m"), ("memory", "64Mi")]),
             limits: quantities(&[("memory", "512Mi")]),
@@ -412,7 +414,7 @@ fn probe(period: i32, failures: i32) -> Probe {
     }
 }
 
-/// What keeps the volume from being served, from its pods; none when one is Ready.
+/// Why the volume is not served, judging by its pods; `None` if one is Ready.
 pub fn not_ready(policy: &BackupPolicy, pods: &[Pod]) -> Option<Failure> {
     let there = || pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let condition = |pod: &Pod, kind: &str| {

@@ -18,15 +18,15 @@ use crate::{
     job::{Progress, connect, in_repository},
 };
 
-/// A backup to be made.
+/// The inputs of one backup.
 pub struct Backup {
     /// For the API server.
     pub client: kube::Client,
     /// For the mailnodes.
     pub clients: Clients,
-    /// What is asked.
+    /// The policy with the target and the settings.
     pub policy: Arc<BackupPolicy>,
-    /// What is backed up.
+    /// The cluster to back up.
     pub cluster: Arc<MailCluster>,
     /// The resources that belong to it.
     pub members: Members,
@@ -34,11 +34,11 @@ pub struct Backup {
     pub deadline: Duration,
 }
 
-/// A backup that was made.
+/// The result of a successful backup.
 pub struct Made {
     /// Name in the bucket.
     pub id: String,
-    /// What is in it.
+    /// Its statistics.
     pub figures: Figures,
     /// The resources in it.
     pub resources: KeptResources,
@@ -68,7 +68,7 @@ pub(crate) async fn back_up_extended(
     let gathered =
         resources::gather(&job.client, &job.members, &extensions, spec.include_secrets, job.deadline).await;
     let options = TakeOptions {
-        // Those that people made for a policy are the policy's too: its retention counts them.
+        // Manual backups for a policy belong to it too, and count for its retention.
         trigger: Trigger::Policy(job.policy.name_any()),
         cluster_name: job.cluster.name_any(),
         namespace: namespace.clone(),
@@ -97,7 +97,7 @@ pub(crate) async fn back_up_extended(
     Ok(Made { id: taken.id, figures, resources: gathered.kept })
 }
 
-/// Reads the manifest anew, as a restore would.
+/// Reads the manifest back, as a restore would.
 async fn read_back(config: &RepositoryConfig, id: &str, made: &Figures) -> Result<(), RepositoryError> {
     let name = |id: &str| -> Result<BackupId, RepositoryError> {
         id.parse().map_err(|_| RepositoryError::Missing { object: format!("backups/{id}") })

@@ -1,4 +1,4 @@
-//! MailBackup: from what was observed of a run to its status. Pure.
+//! Computes the status of a MailBackup. Pure.
 
 mod directories;
 pub mod job;
@@ -12,12 +12,12 @@ use quorumail_crds::{
 };
 use quorumail_mail_controller::runtime::run_state::{self, RunStatus as _, left_out, under_way};
 
-/// How far a backup is, or what it made.
+/// The progress of a backup, or its final statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Figures {
     /// Groups that are done: the partitions and the directory.
     pub groups: u32,
-    /// Messages.
+    /// The number of messages.
     pub messages: u64,
     /// Sum of their sizes.
     pub bytes: u64,
@@ -26,43 +26,43 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// The partitions among the groups: the directory is none.
+    /// The groups without the directory.
     fn partitions(&self) -> u32 {
         self.groups.saturating_sub(1)
     }
 }
 
-/// How far a backup is that is under way.
+/// The progress of a running backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BackingUp {
-    /// What was done.
+    /// The work done so far.
     pub figures: Figures,
-    /// Who removes something from the bucket and is waited for.
+    /// The holder of an exclusive lease that the backup is waiting for.
     pub waits_for: Option<String>,
 }
 
-/// What only backups tell.
+/// The status updates that are specific to backups.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Own<'a> {
-    /// It is under way.
+    /// It is running.
     Progress(BackingUp),
     /// Its manifest was read back from the bucket.
     Succeeded {
         /// Name in the bucket.
         id: &'a str,
-        /// What is in it.
+        /// Its statistics.
         figures: Figures,
         /// The resources in it.
         resources: &'a KeptResources,
     },
-    /// Retention deleted what it made.
+    /// Retention has deleted its backup.
     Pruned,
 }
 
-/// What is to be told of a backup.
+/// An update of a MailBackup's status.
 pub type StatusUpdate<'a> = run_state::StatusUpdate<'a, Own<'a>>;
 
-/// The status.
+/// Applies an update to a MailBackup's status.
 pub fn status(backup: &MailBackup, told: &StatusUpdate<'_>, now: Timestamp) -> MailBackupStatus {
     run_state::status(backup.status.clone().unwrap_or_default(), backup.metadata.generation, told, now, tell)
 }

@@ -1,5 +1,5 @@
-//! Gathers the resources of a MailCluster for its backup. What cannot be had is told and is never the end of the backup: the
-//! mail is worth more.
+//! Gathers the resources of a MailCluster for its backup. Unavailable resources are reported and never fail the backup,
+//! because the mail matters more.
 
 use std::{collections::BTreeMap, future::Future, time::Duration};
 
@@ -26,23 +26,23 @@ const READ_TIMEOUT: Duration = Duration::from_secs(300);
 /// The additional spec fields of the resources in the cluster's namespace, by kind and name.
 pub(crate) type SpecExtensions = BTreeMap<(String, String), serde_json::Value>;
 
-/// What was gathered.
+/// The gathered resources.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Gathered {
-    /// None when there is too much of it.
+    /// `None` if they exceed the size limit.
     pub(crate) json: Option<Vec<u8>>,
-    /// What is told of it.
+    /// The summary for the status.
     pub(crate) kept: KeptResources,
 }
 
-/// Bounds of what is gathered.
+/// The size and time limits of gathering.
 #[derive(Debug, Clone, Copy)]
 struct Bounds {
     bytes: usize,
     time: Duration,
 }
 
-/// Gathers them; of `deadline`, which the backup has, Secrets get a part.
+/// Gathers the resources. Reading Secrets may take a part of the backup's `deadline`.
 pub(crate) async fn gather(
     client: &Client,
     members: &Members,
@@ -59,7 +59,7 @@ pub(crate) async fn gather(
         .await
 }
 
-/// Of an answer that is not understood nothing is shown: it may hold what the Secret does.
+/// A response that cannot be parsed is never shown, because it may contain the Secret's data.
 fn in_words(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => format!("the API server refused the request: {}", status.message),
@@ -67,7 +67,7 @@ fn in_words(error: &kube::Error) -> String {
     }
 }
 
-/// What is not in the list: the first ones in words, the others counted.
+/// The omitted resources: the first ones described, and all of them counted.
 #[derive(Default)]
 struct LeftOut {
     told: Vec<String>,
@@ -114,7 +114,7 @@ where
     }
     let mut left_out = LeftOut::default();
     let begun = Instant::now();
-    // Before what other namespaces have, so that nobody takes their room.
+    // Before the other namespaces, so that those cannot use up the space.
     if include_secrets {
         let home = members.cluster.namespace().unwrap_or_default();
         let own = directories::with_secrets(members, directories)
@@ -144,8 +144,8 @@ where
     Gathered { json: Some(list.finish()), kept }
 }
 
-/// Adds what other namespaces have, and answers which of them are in. The one with least comes first, and together they get half of the
-/// room: whoever makes too much is left out before anybody else is.
+/// Adds the resources of other namespaces, smallest first, and returns the namespaces that fit. Together they get half
+/// of the space, so the largest is omitted first.
 fn add_tenants<'m>(
     list: &mut List,
     tenants: &'m BTreeMap<String, Accounts>,
@@ -174,7 +174,8 @@ fn add_tenants<'m>(
     tenants
 }
 
-/// How many were added. `whose` they are is told of those that are not; reading began at this instant, for those before them as well.
+/// Adds Secrets, and returns how many. `whose` describes them in messages about omitted ones. All calls share one time
+/// limit, which started at `begun`.
 async fn add_secrets<R, F>(
     list: &mut List,
     wanted: Vec<(Key, Wanted)>,
@@ -206,7 +207,7 @@ where
         };
         let secret = format!("Secret {name}, referenced by {}", wanted.by);
         match answer {
-            // It is somebody's own.
+            // A user created it, not the operator.
             Ok(Some(found)) if wanted.only_made && !is_ours(&found) => {}
             Ok(Some(found)) => {
                 let (part, missing) = part_of(&found, &wanted);
@@ -276,7 +277,7 @@ mod tests {
         Arc::new(serde_yaml::from_str(&text).unwrap())
     }
 
-    /// Has a namespace have so many mailboxes without Secrets of their own.
+    /// Adds a namespace with this many mailboxes that name no Secret.
     fn add_tenant(members: &mut Members, namespace: &str, mailboxes: usize) {
         let mailboxes = (0..mailboxes).map(|n| mailbox(namespace, &format!("m{n}"), "")).collect();
         members.tenants.insert(namespace.to_owned(), Accounts { mailboxes, ..Accounts::default() });

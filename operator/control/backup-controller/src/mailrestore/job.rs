@@ -37,15 +37,15 @@ use crate::{
     job::{Progress, connect, not_restored, told_uid},
 };
 
-/// A restore to be made.
+/// The inputs of one restore.
 pub struct Restore {
     /// For the API server, the mailnodes and DNS.
     pub context: Arc<Context>,
-    /// What is asked.
+    /// The resource that requests it.
     pub restore: Arc<MailRestore>,
-    /// Where from.
+    /// The backup to restore.
     pub source: Source,
-    /// Where to.
+    /// The target cluster.
     pub cluster: Arc<MailCluster>,
 }
 
@@ -54,15 +54,15 @@ pub struct Restore {
 pub struct Source {
     /// The bucket.
     pub s3: quorumail_crds::backup::S3,
-    /// Its key.
+    /// The reference to its encryption key.
     pub key: quorumail_crds::backup::EncryptionKeyRef,
     /// The backup by name; none: the newest.
     pub id: Option<String>,
-    /// The MailCluster whose newest backup is meant, where a policy says it.
+    /// The MailCluster whose newest backup is wanted, if a policy names it.
     pub of: Option<Arc<MailCluster>>,
 }
 
-/// Brings mail back.
+/// Selects the backup and restores it. Reinstates the DKIM keys and generated passwords whose Secrets were lost.
 pub async fn bring_back(job: Restore, progress: Progress<Restoring>) -> Result<Outcome, Failure> {
     let namespace = job.restore.namespace().unwrap_or_default();
     let wanted = Wanted { s3: &job.source.s3, key: &job.source.key };
@@ -70,14 +70,14 @@ pub async fn bring_back(job: Restore, progress: Progress<Restoring>) -> Result<O
     let connection = connect(&job.context.clients, &job.cluster).await?;
     let cluster = match (&job.restore.spec.source.cluster, &job.source.id, &job.source.of) {
         (Some(named), ..) => Some(named.clone()),
-        // Not only of its present founding: it may have been lost, and be what the mail is to come back to.
+        // Match every incarnation of the name: the cluster may have been lost and recreated as the target.
         (None, None, Some(of)) => told_uid(&job.context.clients, of)
             .await
             .map(|uid| quorumail_backup::Cluster::name_in(&uid).to_owned()),
         _ => None,
     };
     let mut request = request(&job.restore, job.source.id.clone(), cluster);
-    // Chosen once: when this is interrupted, it goes on with the same one although there may be a newer one then.
+    // Choose once, so that an interrupted restore resumes with the same backup even if a newer one has appeared.
     let chosen = choose(&config, &request).await.map_err(|error| not_chosen(&error))?;
     let backup = chosen.backup.to_string();
     let as_of = chosen.until.unwrap_or_else(|| chosen.backup.instant());
@@ -119,8 +119,9 @@ pub async fn bring_back(job: Restore, progress: Progress<Restoring>) -> Result<O
     })
 }
 
-/// Where Secrets did not come back and the operator made others, goes on with what the backup has of them: keys of domains and passwords. Each is
-/// given to nobody but whom the domain or address is served for: others may claim it as well. Answers what could not be done.
+/// Reinstates DKIM keys and passwords from the backup, where their Secrets were lost and the operator generated new
+/// ones. Each goes only to the namespace that the domain or address is served for, because others may claim it too.
+/// Returns the failures.
 async fn keep_secrets(
     job: &Restore,
     admin: &AdminClient,
@@ -145,15 +146,15 @@ async fn keep_secrets(
             return problems;
         }
     };
-    // One that was there before has lost no Secrets: what was drawn there since is for somebody new.
+    // A cluster that existed before the backup has lost no Secrets, so a password generated since is for a new user.
     if job.cluster.creation_timestamp().is_some_and(|made| made.0 > as_of) {
         problems.extend(keep_passwords(&secrets, &members, &listing, &done.records, &lost).await);
     }
     problems
 }
 
-/// When a MailCluster had everything back for the first time, by its status; the end of time where that is now, which is noted there. A password
-/// that is drawn later takes the place of one that somebody deleted, or is for somebody new at the same address.
+/// When a MailCluster was first fully restored, by its status. If that is now, records it and returns the maximum
+/// timestamp. A password generated later replaces a deleted one, or is for a new user at the same address.
 async fn first_back(client: &kube::Client, cluster: &MailCluster) -> Result<Timestamp, kube::Error> {
     let api: Api<MailCluster> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
     let name = cluster.name_any();
@@ -167,7 +168,7 @@ async fn first_back(client: &kube::Client, cluster: &MailCluster) -> Result<Time
     Ok(Timestamp::MAX)
 }
 
-/// Has people log in with the passwords that they had, where others were drawn when those were `lost`.
+/// Reinstates the backup's passwords for mailboxes that got a new one generated during the period `lost`.
 async fn keep_passwords(
     secrets: &Secrets,
     Members { mailboxes, tenancy, .. }: &Members,
@@ -195,7 +196,7 @@ async fn keep_passwords(
     put.collect::<Vec<_>>().await.into_iter().flatten().collect()
 }
 
-/// Has domains sign with the keys whose records are published.
+/// Makes domains sign with the backup's keys, if DNS has their records.
 async fn keep_signing(
     job: &Restore,
     secrets: &Secrets,

@@ -1,4 +1,4 @@
-//! MailRestore: from what was observed of a run to its status. Pure.
+//! Computes the status of a MailRestore. Pure.
 
 pub mod job;
 
@@ -20,9 +20,9 @@ use quorumail_mail_controller::runtime::run_state::{
 pub struct Outcome {
     /// Name of the backup in its bucket.
     pub backup: String,
-    /// The instant up to which mail was brought back; none: as in the backup.
+    /// The restored point in time; `None` for the backup alone.
     pub until: Option<Timestamp>,
-    /// What was brought back.
+    /// The totals of the restored mail.
     pub restored: Restored,
     /// Whether it was read back and compared.
     pub verified: bool,
@@ -30,34 +30,34 @@ pub struct Outcome {
     pub took: Duration,
     /// What could not be restored, each with its reason.
     pub problems: Vec<String>,
-    /// Number of problems, those that are not told one by one as well.
+    /// The number of problems, including those that are not listed.
     pub problem_count: u64,
 }
 
-/// How far a restore is.
+/// The progress of a running restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Restoring {
     /// The backup that was chosen.
     pub backup: Option<String>,
     /// Newer ones that cannot be read.
     pub skipped: Vec<String>,
-    /// What was looked at.
+    /// The mail that has been processed.
     pub restored: Restored,
 }
 
-/// What only restores tell.
+/// The status updates that are specific to restores.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Own<'a> {
-    /// It is under way.
+    /// It is running.
     Progress(Restoring),
-    /// It has come to its end.
+    /// It has finished.
     Done(&'a Outcome),
 }
 
-/// What is to be told of a restore.
+/// An update of a MailRestore's status.
 pub type StatusUpdate<'a> = run_state::StatusUpdate<'a, Own<'a>>;
 
-/// The status.
+/// Applies an update to a MailRestore's status.
 pub fn status(restore: &MailRestore, told: &StatusUpdate<'_>, now: Timestamp) -> MailRestoreStatus {
     run_state::status(
         restore.status.clone().unwrap_or_default(),
@@ -98,7 +98,7 @@ fn tell(status: &mut MailRestoreStatus, told: &Own<'_>, now: Timestamp) -> Obser
     }
 }
 
-/// What a restore that did all that was asked says, and what one might not expect of it.
+/// The message for a complete restore, with any results that the user might not expect.
 fn back(status: &MailRestoreStatus) -> String {
     let restored = status.restored.unwrap_or_default();
     let as_of = status.point_in_time.as_ref().map(|at| format!(" as of {}", at.0)).unwrap_or_default();
@@ -124,7 +124,7 @@ fn back(status: &MailRestoreStatus) -> String {
     text
 }
 
-/// Why a restore that came to its end did not do all that was asked.
+/// The failure of a restore that finished with problems.
 pub fn incomplete(outcome: &Outcome) -> Option<Failure> {
     if outcome.problem_count == 0 {
         return None;

@@ -1,6 +1,7 @@
-//! Continuous archives in a pass: one task for each BackupPolicy that asks for one tells the mailnodes again and again, and
-//! asks how far they are. Mailnodes that are told no more go on for a day, for a MailCluster is most easily lost while nobody looks
-//! after it. So what no BackupPolicy asks for any more is ended expressly, also when it went while no operator was there.
+//! Supervises continuous archives. For each BackupPolicy with one, a task periodically renews the request to the
+//! mailnodes and polls their progress. Without renewals the mailnodes continue for a day, because a MailCluster is most
+//! easily lost while it is unattended. An archive that no BackupPolicy wants any more is therefore stopped explicitly,
+//! even if the policy was deleted while no operator ran.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,29 +36,29 @@ use crate::{
     job::{connect, in_repository},
 };
 
-/// How often the mailnodes are told and asked.
+/// How often the request to the mailnodes is renewed, which also polls their progress.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// A mailnode that was not told for so long ends: the operator may be gone for good, and the policy with it.
+/// A mailnode stops after this long without a renewal: the operator and the policy may be gone permanently.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
-/// How often mailnodes that are not told are asked whether they archive all the same.
-const LOOK_FOR_STRAYS: Duration = Duration::from_secs(300);
-/// How often it is looked up in the bucket what can be restored.
-const LOOK_UP: Duration = Duration::from_secs(300);
-/// The same while that could not be done, or was less than it should be.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
-/// For telling and asking once. Looking up has none: an archive that was not looked at yet may have a million runs, and a bucket that does
-/// not answer ends it by itself.
+/// How often clusters without a known archive are checked for a stray one.
+const STRAY_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+/// How often the bucket is listed for the restore window.
+const LISTING_INTERVAL: Duration = Duration::from_secs(300);
+/// The interval after a listing that failed or found a gap.
+const LISTING_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// The time limit of one request to the mailnodes. Listing has none: the first listing of an archive may cover a
+/// million runs, and an unresponsive bucket times out by itself.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
-/// For so long a request to the bucket is tried again: what is wrong must be known before the patience is over.
+/// How long a request to the bucket is retried. The cause of a failure must be known before the caller's timeout.
 const RETRY_FOR: Duration = Duration::from_secs(45);
 
-/// What there is of a MailCluster in a bucket, for all who look there: only what came since the last time is listed, and an archive may have
-/// a million runs.
+/// A MailCluster's inventory in a bucket, shared by all readers so that only new objects are listed. An archive may
+/// have a million runs.
 #[derive(Clone, Default)]
 pub(super) struct SharedInventory(Arc<tokio::sync::Mutex<Option<Inventory>>>);
 
 impl SharedInventory {
-    /// What can be restored now, ascending, and the bytes of the archive.
+    /// The current restore windows, ascending, and the size of the archive in bytes.
     pub(super) async fn look(
         &self,
         repository: &Repository,
@@ -71,16 +72,16 @@ impl SharedInventory {
     }
 }
 
-/// An archive that is kept going.
+/// A running archive, whose task ends on drop.
 pub(super) struct Archive {
-    /// Of what.
+    /// The archived MailCluster.
     cluster: Key,
-    /// Where it lies.
+    /// The bucket and prefix.
     place: String,
     inventory: SharedInventory,
     /// Name of the policy.
     policy: String,
-    /// The policy and the MailCluster as they were when it was begun; others mean another one.
+    /// The policy's generation and the MailCluster's UID at the start. If either changes, the task is replaced.
     asked: (Option<i64>, Option<String>),
     found: Arc<Mutex<ArchiveState>>,
     task: AbortHandle,
@@ -93,7 +94,7 @@ impl Drop for Archive {
 }
 
 impl Supervisor {
-    /// What is to be told of a policy's archive; begins it when it is wanted.
+    /// Starts a policy's archive if necessary, and returns its status.
     pub(super) fn archive(
         &mut self,
         policy: &Arc<BackupPolicy>,
@@ -115,7 +116,7 @@ impl Supervisor {
                 self.archives.insert(uid.clone(), archive);
             }
         }
-        // One that is under way goes on while its MailCluster is not Ready: its own words tell more.
+        // A running archive continues while its MailCluster is not Ready, and its own errors are more specific.
         let archive = self.archives.get(&uid);
         let found = archive.map(|archive| archive.found.lock().clone());
         let problem = match archive {
@@ -193,7 +194,7 @@ impl Supervisor {
     pub(super) fn archive_behind(&self, restore: &MailRestore, policy: &BackupPolicy) -> Option<Failure> {
         let Some(PointInTime::At(at)) = restore.spec.point_in_time else { return None };
         let has_begun = restore.status.as_ref().is_some_and(|status| status.backup.is_some());
-        // The archive of another MailCluster may go on no more.
+        // The archive of another MailCluster may have stopped.
         if has_begun || restore.spec.source.cluster.is_some() {
             return None;
         }
@@ -202,7 +203,7 @@ impl Supervisor {
         archiving::not_there_yet(at, policy.spec.continuous.as_ref()?, through, Timestamp::now())
     }
 
-    /// What is known of a MailCluster where the backups of a policy lie: nothing yet unless its archive is kept going there.
+    /// A MailCluster's inventory at a policy's target; empty unless its archive runs there.
     pub(super) fn inventory(&self, policy: &BackupPolicy, cluster: &MailCluster) -> SharedInventory {
         let (cluster, place) = (key(cluster), place_of(policy));
         let archive =
@@ -210,7 +211,7 @@ impl Supervisor {
         archive.map(|archive| archive.inventory.clone()).unwrap_or_default()
     }
 
-    /// Ends archives that nobody asks for any more. Of a policy that is paused the mailnodes are not told.
+    /// Stops the archives that no policy wants any more. For a paused policy, the mailnodes are not contacted.
     pub(super) fn end_archives(&mut self, policies: &[Arc<BackupPolicy>]) {
         let there = |wanted: fn(&BackupPolicy) -> bool| -> BTreeSet<String> {
             let there = policies.iter().filter(|policy| policy.metadata.deletion_timestamp.is_none());
@@ -219,7 +220,7 @@ impl Supervisor {
         let asked = there(|policy| policy.spec.continuous.is_some());
         let paused = there(is_paused);
         let stores = &self.context.stores;
-        // By MailCluster the policy that it was kept for.
+        // For each MailCluster, the policy whose archive has ended.
         let mut ended = BTreeMap::new();
         self.archives.retain(|uid, archive| {
             if paused.contains(uid) {
@@ -232,7 +233,7 @@ impl Supervisor {
             }
             stays
         });
-        let is_time = self.strays_sought.is_none_or(|at| at.elapsed() >= LOOK_FOR_STRAYS);
+        let is_time = self.strays_sought.is_none_or(|at| at.elapsed() >= STRAY_CHECK_INTERVAL);
         if is_time {
             self.strays_sought = Some(Instant::now());
         }
@@ -248,8 +249,8 @@ impl Supervisor {
     }
 }
 
-/// Has the mailnodes of a MailCluster ship no longer: when the policy that they were told for has `ended` that, or when they do so for
-/// one that is not there or asks for no archive any more. Who does not hear it hears it when strays are looked for again.
+/// Stops a MailCluster's archive if its policy has `ended` it, or if it runs for a policy that is gone or no longer
+/// wants one. A mailnode that misses the request gets it in the next check for strays.
 async fn end(context: Arc<Context>, cluster: Arc<MailCluster>, ended: Option<String>) {
     let name = cluster.name_any();
     match tokio::time::timeout(REQUEST_TIMEOUT, end_unasked(&context, &cluster, ended.as_deref())).await {
@@ -260,7 +261,7 @@ async fn end(context: Arc<Context>, cluster: Arc<MailCluster>, ended: Option<Str
         Ok(Err(error)) if ended.is_some() => {
             tracing::warn!(error = error.message, cluster = name, "failed to stop archiving; retrying");
         }
-        // It may have none, and be away for other reasons.
+        // The cluster may have no archive, and be down for other reasons.
         Ok(Err(error)) => tracing::debug!(
             error = error.message,
             cluster = name,
@@ -270,8 +271,8 @@ async fn end(context: Arc<Context>, cluster: Arc<MailCluster>, ended: Option<Str
     }
 }
 
-/// Answers whether something was ended. Meanwhile another policy may have begun an archive, as one that is made anew under its name:
-/// that goes on.
+/// Returns whether an archive was stopped. One that another policy has started meanwhile, such as a recreated policy of
+/// the same name, continues.
 async fn end_unasked(context: &Context, cluster: &MailCluster, ended: Option<&str>) -> Result<bool, Failure> {
     let connection = connect(&context.clients, cluster).await?;
     let unasked = match ended {
@@ -293,8 +294,8 @@ async fn end_unasked(context: &Context, cluster: &MailCluster, ended: Option<&st
     Ok(is_over)
 }
 
-/// Whether there is a BackupPolicy with this uid that asks for an archive. One that is paused is left alone, and of one that cannot be
-/// read nobody knows.
+/// Whether a BackupPolicy with this UID may want an archive. A paused one is left alone, and an unreadable one might
+/// want it.
 fn may_ask(stores: &Stores, namespace: &str, uid: &str) -> bool {
     let asks = |policy: &BackupPolicy| {
         policy.metadata.uid.as_deref() == Some(uid)
@@ -305,7 +306,7 @@ fn may_ask(stores: &Stores, namespace: &str, uid: &str) -> bool {
         || !stores.unreadable.of::<BackupPolicy>(namespace).is_empty()
 }
 
-/// Tells the mailnodes of one MailCluster.
+/// Keeps the archive of one MailCluster running.
 struct Keeper {
     client: kube::Client,
     clients: Clients,
@@ -315,21 +316,21 @@ struct Keeper {
 }
 
 impl Keeper {
-    /// Two things that do not wait for each other: a bucket that does not answer must not hide how far the mailnodes are. What these
-    /// say comes first, for what is found in the bucket is compared with it.
+    /// Polls the mailnodes and lists the bucket independently, so that an unresponsive bucket does not hide the
+    /// mailnodes' progress. The first poll comes first, because the listing is compared with it.
     async fn run(&self, found: &Mutex<ArchiveState>) {
-        self.tell(found).await;
-        tokio::join!(self.go_on_telling(found), self.look_up(found));
+        self.poll(found).await;
+        tokio::join!(self.poll_periodically(found), self.look_up(found));
     }
 
-    async fn go_on_telling(&self, found: &Mutex<ArchiveState>) {
+    async fn poll_periodically(&self, found: &Mutex<ArchiveState>) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            self.tell(found).await;
+            self.poll(found).await;
         }
     }
 
-    async fn tell(&self, found: &Mutex<ArchiveState>) {
+    async fn poll(&self, found: &Mutex<ArchiveState>) {
         let (answer, failure) = match in_time("the mailnodes", self.told()).await {
             Ok((archiving, failure)) => (Ok(archiving), failure),
             Err(failure) => (Err(failure), None),
@@ -342,12 +343,12 @@ impl Keeper {
         loop {
             let claimed = found.lock().through;
             let stored = self.stored().await;
-            let is_well = {
+            let is_healthy = {
                 let mut found = found.lock();
                 found.see(stored, claimed);
                 found.unseen.is_none() && found.gap(max_lag).is_none()
             };
-            tokio::time::sleep(if is_well { LOOK_UP } else { LOOK_AGAIN }).await;
+            tokio::time::sleep(if is_healthy { LISTING_INTERVAL } else { LISTING_RETRY_INTERVAL }).await;
         }
     }
 
@@ -364,8 +365,8 @@ impl Keeper {
         target::open(&self.client, &namespace, wanted, limits).await
     }
 
-    /// How far the mailnodes are. When it is not known where they are to ship to, with the reason: they are only asked then,
-    /// and go on until [`KEEP`] is over.
+    /// Renews the request, and returns the mailnodes' progress. If the repository's configuration is unavailable, also
+    /// returns that failure: the mailnodes are then only polled, and continue until [`KEEP`] expires.
     async fn told(&self) -> Result<(Archiving, Option<Failure>), Failure> {
         let config = self.repository().await;
         let connection = connect(&self.clients, &self.cluster).await?;
@@ -380,7 +381,7 @@ impl Keeper {
         Ok((archiving, config.err()))
     }
 
-    /// What is in the bucket.
+    /// Lists the archive in the bucket.
     async fn stored(&self) -> Result<Stored, Failure> {
         let (config, uid) = in_time("the mailnodes", self.place()).await?;
         let repository = Repository::open(config).await.map_err(|error| in_repository(&error))?;
@@ -393,7 +394,7 @@ impl Keeper {
         Ok(Stored { window, bytes }.kept(keep, Timestamp::now()))
     }
 
-    /// Where the archive is, and under which uid.
+    /// The archive's repository, and the cluster's UID in it.
     async fn place(&self) -> Result<(RepositoryConfig, String), Failure> {
         let config = self.repository().await?;
         let connection = connect(&self.clients, &self.cluster).await?;

@@ -1,10 +1,10 @@
 //! Backups and restores: plans BackupPolicies, runs MailBackups, MailRestores, rehearsals, verifications and retention,
 //! and reports their progress.
 //!
-//! One pass looks at everything, which is little: it carries out what [`plan`](crate::backuppolicy::plan) and [`run::step`] decide. Runs
-//! are tasks of this process: at most one backup and one restore of a MailCluster at a time, and so many in all; one rehearsal;
-//! retention where nothing else is under way. Whoever loses the Lease ends with its runs; whoever gets it finds them as
-//! interrupted and begins them again.
+//! Each pass covers all resources, of which there are few, and carries out what [`plan`](crate::backuppolicy::plan) and
+//! [`run::step`] decide. Runs are tasks of this process. A MailCluster has at most one backup and one restore at a
+//! time, within global limits. One rehearsal runs at a time, and retention only in an idle repository. An operator that
+//! loses the Lease exits with its runs; the next holder finds them interrupted, and restarts them.
 
 mod archives;
 mod reconcile;
@@ -43,19 +43,19 @@ use crate::{
     mailrestore::{Outcome, Restoring},
 };
 
-/// Backups that are under way at the same time, of all MailClusters.
+/// Concurrent backups across all MailClusters.
 const MAX_BACKUPS: usize = 4;
-/// Likewise restores: mail passes through this process.
+/// Concurrent restores. Their mail passes through this process.
 const MAX_RESTORES: usize = 2;
-/// Likewise rehearsals, of which each needs a mailnode and a volume as well.
+/// Concurrent rehearsals. Each also needs a mailnode and a volume.
 const MAX_REHEARSALS: usize = 1;
-/// Likewise retention.
+/// Concurrent retention runs.
 const MAX_RETENTIONS: usize = 2;
 /// How long a restore may wait, and then how long it may take.
 const RESTORE_DEADLINE: Duration = Duration::from_secs(24 * 3600);
-/// How often the progress of a run is written at most.
-const TELL: Duration = Duration::from_secs(5);
-/// How often everything is looked at when nothing changes.
+/// The shortest interval between two progress updates of a run.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between passes while nothing changes.
 const IDLE: Duration = Duration::from_secs(60);
 
 /// How a run ended.
@@ -69,7 +69,7 @@ enum Ended {
     Verification(bool, Result<Box<quorumail_restore::verification::Verified>, Failure>),
 }
 
-/// Sorts of runs.
+/// The kinds of runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Kind {
     Backup,
@@ -79,15 +79,15 @@ enum Kind {
     Verification,
 }
 
-/// Which run: its sort, and the uid of the MailBackup, MailRestore or, for the others, BackupPolicy or MailCluster.
+/// Identifies a run: its kind, and the UID of its MailBackup, MailRestore, BackupPolicy or MailCluster.
 type Run = (Kind, String);
 
-/// What a run tells while it is under way.
+/// A run's current progress, and the progress that was last reported.
 enum RunProgress {
     Backup(Progress<BackingUp>, BackingUp),
     Restore(Progress<Restoring>, Restoring),
     Rehearsal(Progress<rehearsal::Figures>, rehearsal::Figures),
-    /// It tells nothing, and can be told to stop.
+    /// It reports no progress, and can be notified to stop.
     Retention(Arc<Notify>),
     /// Whether it is a full one.
     Verification(bool),
@@ -105,21 +105,21 @@ impl RunProgress {
     }
 }
 
-/// A run that is under way.
+/// A run in progress.
 struct Running {
-    /// For people.
+    /// Its name in messages.
     name: String,
     /// What it backs up or restores into.
     cluster: Key,
-    /// Where its backups lie.
+    /// The bucket and prefix of its backups.
     place: String,
     abort: AbortHandle,
     told: RunProgress,
-    /// When it last told something, or was begun.
-    told_at: Instant,
+    /// When it last reported progress, or started.
+    reported_at: Instant,
 }
 
-/// Runs until it is dropped; what is under way ends with it.
+/// Runs until it is dropped, which also cancels all runs.
 pub async fn run(context: Arc<Context>) {
     tokio::join!(crate::mounts::run(context.clone()), supervise(context));
 }
@@ -135,7 +135,7 @@ async fn supervise(context: Arc<Context>) {
             Ok(pause) => pause,
             Err(error) => {
                 tracing::warn!(%error, "failed to reconcile backups; retrying");
-                TELL
+                PROGRESS_INTERVAL
             }
         };
         tokio::select! {
@@ -164,19 +164,19 @@ struct Supervisor {
     ended: HashMap<Run, Ended>,
     /// What retention found, by uid of the BackupPolicy.
     stocks: HashMap<String, Stock>,
-    /// What was written, until the watch brings it.
+    /// The written statuses, until the watch returns them.
     policies: HashMap<String, BackupPolicyStatus>,
     backups: HashMap<String, MailBackupStatus>,
     restores: HashMap<String, MailRestoreStatus>,
     /// Objects whose status could not be written, by uid.
     unwritten: BTreeSet<String>,
-    /// Archives that are kept going, by uid of the BackupPolicy.
+    /// The running archives, by UID of the BackupPolicy.
     archives: HashMap<String, archives::Archive>,
     /// By uid of the BackupPolicy, or of a MailCluster that has none.
     verifications: HashMap<String, verifications::Watch>,
-    /// When mailnodes were last asked for archives that nobody wants.
+    /// When the mailnodes were last checked for stray archives.
     strays_sought: Option<Instant>,
-    /// How volumes are, by uid of the BackupPolicy.
+    /// The states of the backup volumes, by UID of the BackupPolicy.
     volumes: HashMap<String, volumes::State>,
     /// Policies that are shown in metrics.
     shown: BTreeSet<Key>,
@@ -202,11 +202,11 @@ impl Supervisor {
         }
     }
 
-    /// Keeps how a run ended for the pass that follows.
+    /// Records a run's result for the next pass.
     fn keep(&mut self, ended: Result<(tokio::task::Id, Ended), JoinError>) {
         let (id, ended) = match ended {
             Ok((id, ended)) => (id, Some(ended)),
-            // Ended on purpose, or a broken invariant, which the object must not hang on.
+            // The task was cancelled or has panicked. Its object must not stay Running.
             Err(error) => (error.id(), None),
         };
         let Some(which) =
@@ -256,20 +256,20 @@ impl Supervisor {
         self.unwritten.retain(|uid| there.contains(uid));
     }
 
-    /// Runs of one sort that are under way.
+    /// The runs of one kind that are in progress.
     fn under_way(&self, kind: Kind) -> impl Iterator<Item = &Running> {
         self.running.values().filter(move |run| run.told.kind() == kind)
     }
 }
 
-/// Of objects that are not on their way out.
+/// The UIDs of the objects that are not being deleted.
 fn uids_there<'a, K: kube::Resource + 'a>(
     objects: impl IntoIterator<Item = &'a Arc<K>>,
 ) -> impl Iterator<Item = String> {
     objects.into_iter().filter(|object| object.meta().deletion_timestamp.is_none()).filter_map(|o| o.uid())
 }
 
-/// Objects with the status that was written last: a watch may lag behind, and what was done must not be done again.
+/// Overlays the last written statuses, because a watch may lag, and completed work must not be repeated.
 fn with_written<K>(written: &mut HashMap<String, K::Status>, objects: Vec<Arc<K>>) -> Vec<Arc<K>>
 where
     K: HasStatus + kube::Resource + Clone,
@@ -295,7 +295,7 @@ where
     objects.into_iter().map(newest).collect()
 }
 
-/// How long until `instant`, and not longer than nothing changes.
+/// The time until `instant`, at most [`IDLE`].
 fn until(instant: Option<Timestamp>, now: Timestamp) -> Duration {
     let left = instant.map(|instant| instant.duration_since(now));
     left.map_or(IDLE, |left| Duration::try_from(left).unwrap_or_default().min(IDLE))

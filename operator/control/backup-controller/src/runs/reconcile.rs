@@ -33,8 +33,8 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::{
-    Ended, Kind, MAX_BACKUPS, MAX_RESTORES, RESTORE_DEADLINE, RunProgress, Running, Supervisor, TELL,
-    archives, records, until, with_written,
+    Ended, Kind, MAX_BACKUPS, MAX_RESTORES, PROGRESS_INTERVAL, RESTORE_DEADLINE, RunProgress, Running,
+    Supervisor, archives, records, until, with_written,
 };
 use crate::{
     backuppolicy::{
@@ -51,12 +51,12 @@ use crate::{
     },
 };
 
-/// How soon something is looked at again that waits for something else.
+/// How soon a blocked resource is reconciled again.
 const WAITING: Duration = Duration::from_secs(3);
 /// How long a MailBackup waits for its BackupPolicy.
 const WITHOUT_POLICY: Duration = Duration::from_secs(600);
 
-/// When to look again at an object, also when it could not be written.
+/// When to reconcile an object again, even if its status could not be written.
 fn or_again<K: Resource<DynamicType = ()>>(
     shown: Result<Duration, kube::Error>,
     object: &K,
@@ -67,7 +67,7 @@ fn or_again<K: Resource<DynamicType = ()>>(
         let namespace = object.meta().namespace.as_deref().unwrap_or_default();
         tracing::warn!(%error, %kind, namespace, name, "failed to reconcile a backup resource; retrying");
         *failed = Some(error);
-        TELL
+        PROGRESS_INTERVAL
     })
 }
 
@@ -87,7 +87,7 @@ pub(super) fn ready(found: Result<Arc<MailCluster>, String>) -> Result<Arc<MailC
 }
 
 impl Supervisor {
-    /// Looks at everything once; answers when to look again although nothing changes.
+    /// Reconciles all resources once. Returns the delay until the next pass if nothing changes.
     pub(super) async fn pass(&mut self) -> Result<Duration, kube::Error> {
         let stores = self.context.stores.clone();
         let policies = with_written(&mut self.policies, stores.policies.state());
@@ -97,18 +97,18 @@ impl Supervisor {
         let something_left = self.clear_rehearsals().await;
         self.end_archives(&policies);
         self.look_after_volumes(&policies).await;
-        // The one that was made first is begun first.
+        // The oldest starts first.
         backups.sort_by_key(|backup| (backup.creation_timestamp(), backup.name_any()));
         restores.sort_by_key(|restore| (restore.creation_timestamp(), restore.name_any()));
         let mut pause = if something_left { WAITING } else { until(None, Timestamp::now()) };
-        // Each on its own: one that cannot be written does not hold up the others.
+        // A failed write for one object does not block the others.
         let mut failed = None;
         for backup in &backups {
             let status = self.backup(backup, &policies);
             let shown = self.show_backup(backup, status).await;
             pause = pause.min(or_again(shown, &**backup, &mut failed));
         }
-        // Policies tell what their backups came to.
+        // Policies report the results of their backups.
         let backups = with_written(&mut self.backups, stores.backups.state());
         for restore in &restores {
             let status = self.restore(restore, &policies, &backups);
@@ -146,7 +146,7 @@ impl Supervisor {
         let old = policy.status.clone().unwrap_or_default();
         let last_backup = last_successful(&old, &mine).map(|time| time.0);
         let active = mine.iter().any(|backup| backuppolicy::is_active(backup));
-        // First: it is short, and a rehearsal reads what it may not remove meanwhile.
+        // Retention goes first: it is short, and cannot delete while a rehearsal reads.
         let retention = self.retention(policy, last_backup.or(last_ended(&mine)), active, problem.as_ref());
         let rehearsal = self.rehearsal(policy, last_backup, problem.as_ref());
         let archive = self.archive(policy, last_backup, problem.as_ref());
@@ -183,7 +183,7 @@ impl Supervisor {
                 PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
             match api.create(&params, backup).await {
                 Ok(_) => {}
-                // It was made by the operator before this one.
+                // The previous operator created it.
                 Err(kube::Error::Api(status)) if status.code == 409 => {}
                 Err(error) => return Err(error),
             }
@@ -208,14 +208,14 @@ impl Supervisor {
             .min();
         Ok(match has_problem || retention.waits || retention.has_news || create.is_some() {
             true => WAITING,
-            false if rehearses => TELL,
-            // What is found is shown, and nothing else tells of it.
+            false if rehearses => PROGRESS_INTERVAL,
+            // Poll, because no event signals the archive's progress.
             false if is_archived => until(again, now).min(archives::POLL_INTERVAL),
             false => until(again, now),
         })
     }
 
-    /// What keeps backups from being made.
+    /// Why backups cannot be taken.
     fn policy_problem(&self, policy: &BackupPolicy) -> Option<Failure> {
         let namespace = policy.namespace().unwrap_or_default();
         if let Some(problem) = self.volume_problem(policy) {
@@ -242,7 +242,7 @@ impl Supervisor {
         ready(self.context.stores.cluster_for(policy))
     }
 
-    /// What is to be told of a MailBackup now; begins it when it is time.
+    /// Starts a MailBackup when it may run, and returns its new status.
     fn backup(
         &mut self,
         backup: &Arc<MailBackup>,
@@ -324,7 +324,7 @@ impl Supervisor {
         Ok((policy.clone(), cluster))
     }
 
-    /// One run of a sort for each MailCluster, and so many in all.
+    /// Allows one run of a kind per MailCluster, and `most` in all.
     fn has_room(&self, kind: Kind, most: usize, cluster: &MailCluster) -> Result<(), Failure> {
         if let Some(other) = self.under_way(kind).find(|run| run.cluster == key(cluster)) {
             let text = format!("waiting for {} of the same MailCluster", other.name);
@@ -365,12 +365,12 @@ impl Supervisor {
             place,
             abort: task,
             told: RunProgress::Backup(progress, BackingUp::default()),
-            told_at: Instant::now(),
+            reported_at: Instant::now(),
         };
         self.running.insert((Kind::Backup, backup.uid().unwrap_or_default()), run);
     }
 
-    /// What belongs to a MailCluster, wherever it is.
+    /// The resources that belong to a MailCluster, in any namespace.
     fn members(&self, cluster: &Arc<MailCluster>) -> Members {
         let (stores, home) = (&self.context.stores, cluster.namespace().unwrap_or_default());
         let found = quorumail_mail_controller::runtime::context::members(&self.context, cluster);
@@ -420,7 +420,7 @@ impl Supervisor {
         }
     }
 
-    /// A MailBackup that a person made stays when retention deletes its backup, and says so.
+    /// A manually created MailBackup stays when retention deletes its backup, and reports that.
     fn backup_pruned(
         &self,
         backup: &MailBackup,
@@ -433,7 +433,7 @@ impl Supervisor {
         gone.then(|| mailbackup::status(backup, &BackupUpdate::Own(OfBackup::Pruned), now))
     }
 
-    /// What is to be told of a MailRestore now; begins it when it is time.
+    /// Starts a MailRestore when it may run, and returns its new status.
     fn restore(
         &mut self,
         restore: &Arc<MailRestore>,
@@ -503,7 +503,7 @@ impl Supervisor {
         if let Some(missing) = self.missing_secret(&namespace, wanted) {
             return Err(missing);
         }
-        // One that was interrupted goes on with the backup that it began with.
+        // An interrupted restore resumes with the same backup.
         let begun = restore.status.as_ref().and_then(|status| status.backup.clone());
         let source = Source { id: begun.or(source.id), ..source };
         let named = restore.spec.target.cluster_ref.as_ref().or(of_policy.as_ref());
@@ -599,7 +599,7 @@ impl Supervisor {
             place,
             abort: task,
             told: RunProgress::Restore(progress, Restoring::default()),
-            told_at: Instant::now(),
+            reported_at: Instant::now(),
         };
         self.running.insert((Kind::Restore, restore.uid().unwrap_or_default()), run);
     }
@@ -625,7 +625,7 @@ impl Supervisor {
         }
     }
 
-    /// Writes a status that is news, or could not be written before; answers it when there was one to write.
+    /// Writes a status that has changed, or that could not be written before. Returns it if it was written.
     async fn show<K>(
         &mut self,
         written: fn(&mut Self) -> &mut HashMap<String, K::Status>,
@@ -643,7 +643,7 @@ impl Supervisor {
         let Some(status) = status.filter(|status| unwritten || object.status() != Some(status)) else {
             return Ok(None);
         };
-        // Kept first: what has happened has happened, also when it cannot be written now.
+        // Remember it first: the state has changed even if the write fails.
         written(self).insert(uid.clone(), status.clone());
         self.unwritten.insert(uid.clone());
         write_extended(&self.context.client, object, &status, &extension).await?;
@@ -667,7 +667,7 @@ impl Supervisor {
         };
         let told = find(&status.conditions, kind::REHEARSAL_SUCCEEDED);
         let text = told.map(|told| told.message.as_str()).unwrap_or_default();
-        self.tell_phase(policy, ("Rehearsal", result(&old), result(&status)), text).await;
+        self.publish_phase(policy, ("Rehearsal", result(&old), result(&status)), text).await;
         Ok(())
     }
 
@@ -691,7 +691,7 @@ impl Supervisor {
                 left_out(&status)
             ),
         };
-        self.tell_phase(backup, ("Backup", before, status.phase), &text).await;
+        self.publish_phase(backup, ("Backup", before, status.phase), &text).await;
         Ok(pause_of(status.phase))
     }
 
@@ -716,12 +716,12 @@ impl Supervisor {
                 restored.already_there
             ),
         };
-        self.tell_phase(restore, ("Restore", before, status.phase), &text).await;
+        self.publish_phase(restore, ("Restore", before, status.phase), &text).await;
         Ok(pause_of(status.phase))
     }
 
-    /// An Event when a run begins and when it ends.
-    async fn tell_phase<K: kube::Resource<DynamicType = ()>>(
+    /// Publishes an Event when a run starts or ends.
+    async fn publish_phase<K: kube::Resource<DynamicType = ()>>(
         &self,
         object: &K,
         (what, before, after): (&str, Phase, Phase),
@@ -778,13 +778,13 @@ impl Supervisor {
 }
 
 impl Running {
-    /// What is to be told, when it is time and something has changed.
+    /// The progress to report, if it has changed and the interval has passed.
     fn backed_up(&mut self) -> Option<BackingUp> {
         let RunProgress::Backup(progress, told) = &mut self.told else { return None };
         let now = progress.lock().clone();
-        (now != *told && self.told_at.elapsed() >= TELL).then(|| {
+        (now != *told && self.reported_at.elapsed() >= PROGRESS_INTERVAL).then(|| {
             told.clone_from(&now);
-            self.told_at = Instant::now();
+            self.reported_at = Instant::now();
             now
         })
     }
@@ -792,11 +792,11 @@ impl Running {
     fn restored(&mut self) -> Option<Restoring> {
         let RunProgress::Restore(progress, told) = &mut self.told else { return None };
         let now = progress.lock().clone();
-        // Which backup it is must be known to whoever goes on with it.
+        // The chosen backup is reported immediately, because an operator that resumes the restore needs it.
         let is_chosen = now.backup != told.backup;
-        (now != *told && (is_chosen || self.told_at.elapsed() >= TELL)).then(|| {
+        (now != *told && (is_chosen || self.reported_at.elapsed() >= PROGRESS_INTERVAL)).then(|| {
             told.clone_from(&now);
-            self.told_at = Instant::now();
+            self.reported_at = Instant::now();
             now
         })
     }
@@ -814,11 +814,11 @@ fn created<K: kube::Resource>(object: &K, now: Timestamp) -> Timestamp {
     object.meta().creation_timestamp.as_ref().map_or(now, |time| time.0)
 }
 
-/// When a run is looked at again.
+/// The delay before a run in this phase is reconciled again.
 fn pause_of(phase: Phase) -> Duration {
     match phase {
         Phase::Pending => WAITING,
-        Phase::Running => TELL,
+        Phase::Running => PROGRESS_INTERVAL,
         Phase::Succeeded | Phase::Failed => until(None, Timestamp::now()),
     }
 }

@@ -1,4 +1,4 @@
-//! Rehearsals in a pass: begins the one that is due, keeps what it came to, and takes away what is left of others.
+//! Supervises rehearsals: starts the one that is due, records its result, and deletes the remains of others.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use quorumail_crds::{BackupPolicy, MailCluster, backup::is_rehearsal, condition:
 use quorumail_mail_controller::runtime::run_state::Failure;
 use tokio::time::Instant;
 
-use super::{Ended, Kind, MAX_REHEARSALS, RunProgress, Running, Supervisor, TELL};
+use super::{Ended, Kind, MAX_REHEARSALS, PROGRESS_INTERVAL, RunProgress, Running, Supervisor};
 use crate::backuppolicy::{
     rehearsal::{self, Figures, ObservedRehearsals, Plan, Turn, cluster_name},
     rehearsal_job,
@@ -24,7 +24,7 @@ use crate::backuppolicy::{
 const ADOPTION_DELAY: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
 
 impl Supervisor {
-    /// What is to be told of the rehearsals of a policy; begins one when it is time.
+    /// Starts a policy's rehearsal when it is due, and returns the plan.
     pub(super) fn rehearsal(
         &mut self,
         policy: &Arc<BackupPolicy>,
@@ -111,13 +111,13 @@ impl Supervisor {
             place: place_of(policy),
             abort: task,
             told: RunProgress::Rehearsal(progress, Figures::default()),
-            told_at: Instant::now(),
+            reported_at: Instant::now(),
         };
         self.running.insert((Kind::Rehearsal, policy.uid().unwrap_or_default()), run);
     }
 
-    /// Deletes MailClusters of rehearsals that are not under way here: of those that have ended, and of those that an
-    /// operator was lost in. Answers whether one could not be deleted.
+    /// Deletes the MailClusters of rehearsals that are not running here: finished ones, and those of an operator that
+    /// died. Returns whether a deletion failed.
     pub(super) async fn clear_rehearsals(&self) -> bool {
         let left = self.context.stores.clusters.state_filter(|cluster| {
             let age = cluster.creation_timestamp().map(|created| Timestamp::now().duration_since(created.0));
@@ -135,7 +135,7 @@ impl Supervisor {
             let params = DeleteParams { preconditions: Some(exactly), ..DeleteParams::default() };
             match api.delete(&name, &params).await {
                 Ok(_) => tracing::info!(cluster = name, "deleting the rehearsal cluster"),
-                // It is gone, and so may be another one of its name.
+                // It is gone, or another object has its name by now.
                 Err(kube::Error::Api(status)) if status.code == 404 || status.code == 409 => {}
                 Err(error) => {
                     tracing::warn!(%error, cluster = name, "failed to delete the rehearsal cluster");
@@ -150,13 +150,13 @@ impl Supervisor {
 }
 
 impl Running {
-    /// Figures to be told, when it is time and they have changed.
+    /// The figures to report, if they have changed and the interval has passed.
     fn rehearsed(&mut self) -> Option<Figures> {
         let RunProgress::Rehearsal(progress, told) = &mut self.told else { return None };
         let now = progress.lock().clone();
-        (now != *told && self.told_at.elapsed() >= TELL).then(|| {
+        (now != *told && self.reported_at.elapsed() >= PROGRESS_INTERVAL).then(|| {
             told.clone_from(&now);
-            self.told_at = Instant::now();
+            self.reported_at = Instant::now();
             now
         })
     }

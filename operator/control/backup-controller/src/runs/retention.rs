@@ -1,4 +1,4 @@
-//! Retention in a pass: begins what is due and keeps what it came to; and what it does in the bucket.
+//! Supervises retention: starts it when it is due, applies it to the bucket, and records the result.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -31,16 +31,16 @@ use crate::{
     job::{connect, in_repository},
 };
 
-/// How long it may take: what it did not get to, the next time does.
+/// The time limit of one run. The next run continues the work.
 const DEADLINE: Duration = Duration::from_secs(900);
-/// For how long it may keep a run waiting, counted from its own begin.
+/// How long after its start retention may keep another run waiting.
 const HOLD: Duration = Duration::from_secs(30);
-/// For giving the lease back.
+/// The time limit for releasing the lease.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Supervisor {
-    /// What is to be told of the retention of a policy; begins it when it is time. `active`: a backup of it is about to
-    /// begin or under way.
+    /// Starts a policy's retention when it is due, and returns the plan. `active` means that one of its backups is
+    /// running or about to start.
     pub(super) fn retention(
         &mut self,
         policy: &Arc<BackupPolicy>,
@@ -87,7 +87,8 @@ impl Supervisor {
         plan
     }
 
-    /// Of which MailCluster, and since when the archive stays that lies with its backups; none where nobody asks for one.
+    /// If retention may start: the MailCluster, and the instant from which its archive is kept, if any policy wants
+    /// one.
     fn retention_possible(
         &self,
         policy: &BackupPolicy,
@@ -145,12 +146,12 @@ impl Supervisor {
             place: place_of(policy),
             abort: task,
             told: RunProgress::Retention(stop),
-            told_at: Instant::now(),
+            reported_at: Instant::now(),
         };
         self.running.insert((Kind::Retention, policy.uid().unwrap_or_default()), run);
     }
 
-    /// Since when the archive stays that lies where the backups of a policy do, whichever BackupPolicy asks for it.
+    /// The instant from which the archive at a policy's target is kept, whichever BackupPolicy wants it.
     fn archived_since(
         &self,
         policy: &BackupPolicy,
@@ -162,14 +163,14 @@ impl Supervisor {
             other.spec.continuous.is_some()
                 && other.namespace().unwrap_or_default() == namespace
                 && place_of(other) == here
-                // It may not be known for now of which it is.
+                // A policy whose cluster is unknown for now may be for this one.
                 && stores.cluster_for(other).ok().is_none_or(|of| key(&*of) == key(cluster))
         });
         let unreadable = stores.unreadable.of::<BackupPolicy>(&namespace);
         archiving::kept_since(&asking, &unreadable, Timestamp::now())
     }
 
-    /// Whether nothing is being removed where something is to be read or written.
+    /// Fails while retention is deleting from this repository.
     pub(super) fn no_retention_at(&self, s3: &S3) -> Result<(), Failure> {
         let here = place(s3);
         match self.under_way(Kind::Retention).find(|run| run.place == here) {
@@ -178,12 +179,13 @@ impl Supervisor {
         }
     }
 
-    /// The same, for a run that could begin otherwise and has so long: what is under way gives way when it is not short.
+    /// Like [`Self::no_retention_at`], for a run with this deadline that is otherwise ready. A long retention run is
+    /// asked to stop.
     pub(super) fn no_retention_for(&self, s3: &S3, deadline: Duration) -> Result<(), Failure> {
         let here = place(s3);
         for run in self.under_way(Kind::Retention).filter(|run| run.place == here) {
             if let RunProgress::Retention(stop) = &run.told
-                && run.told_at.elapsed() >= HOLD.min(deadline / 4)
+                && run.reported_at.elapsed() >= HOLD.min(deadline / 4)
             {
                 stop.notify_one();
             }
@@ -192,26 +194,26 @@ impl Supervisor {
     }
 }
 
-/// An archive of which something stays.
+/// An archive that retention must keep from `since` on.
 struct Archived {
     since: Timestamp,
     inventory: SharedInventory,
 }
 
-/// Retention to be applied.
+/// The inputs of one retention run.
 struct Retention {
     client: kube::Client,
     clients: Clients,
     policy: Arc<BackupPolicy>,
     /// `spec.retention.credentialsSecretRef`.
     credentials: Option<SecretRef>,
-    /// None where no BackupPolicy asks for one.
+    /// `None` if no BackupPolicy wants an archive.
     archive: Option<Archived>,
     cluster: Arc<MailCluster>,
 }
 
 impl Retention {
-    /// Ends early when it is told to stop; what was removed until then stays removed.
+    /// Ends early when `stop` is notified. Earlier deletions are not undone.
     async fn run(self, stop: &Notify) -> Result<Stock, Failure> {
         let result = tokio::select! {
             result = tokio::time::timeout(DEADLINE, self.apply()) => result.unwrap_or_else(|_| {
@@ -264,7 +266,7 @@ impl Retention {
     }
 }
 
-/// Removes what the policy does not want, of its own backups of this cluster, and tells what is left.
+/// Deletes the policy's expired backups of this cluster, and returns what remains.
 async fn apply(
     config: &RepositoryConfig,
     cluster_uid: &str,
@@ -273,7 +275,7 @@ async fn apply(
 ) -> Result<Stock, RepositoryError> {
     let applied = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
     let repository = match Repository::open(config.clone()).await {
-        // No backup has come so far that it was made.
+        // No backup has created the repository yet.
         Err(RepositoryError::NoRepository { .. }) => return Ok(Stock { applied, ..Stock::default() }),
         opened => opened?,
     };
@@ -411,7 +413,7 @@ mod tests {
         let nothing = apply(&elsewhere, "here", &policy, None).await.unwrap();
         assert_eq!((nothing.ids.len(), nothing.stored_bytes), (0, 0), "before the first backup");
 
-        // Somebody reads.
+        // A reader holds a lease.
         let lease = repository.lease("a reader").await.unwrap();
         let busy = apply(&config, "here", &policy, None).await.unwrap_err();
         assert!(matches!(busy, RepositoryError::Busy { .. }), "{busy}");
@@ -419,7 +421,7 @@ mod tests {
         assert_eq!(repository.list().await.unwrap().backups.len(), 7);
         lease.release().await.unwrap();
 
-        // All were taken just now: the archive may yet lead on from each.
+        // All were taken just now, so the archive may yet continue any of them.
         let archive = Archived { since: Timestamp::UNIX_EPOCH, inventory: SharedInventory::default() };
         let stock = apply(&config, "here", &policy, Some(&archive)).await.unwrap();
         assert_eq!((stock.removed.len(), stock.ids.len()), (0, 4));

@@ -250,6 +250,6 @@ impl Supervisor {
             Ended::Verification(is_full, result.map(Box::new))
         });
         let told = RunProgress::Verification(is_full);
-        self.running.insert(run, Running { name, cluster, place, abort, told, told_at: Instant::now() });
+        self.running.insert(run, Running { name, cluster, place, abort, told, reported_at: Instant::now() });
     }
 }

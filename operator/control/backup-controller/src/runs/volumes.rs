@@ -1,4 +1,5 @@
-//! Keeps the volumes of BackupPolicies served: applies what [`volume`] builds, and knows whether the pod is Ready.
+//! Reconciles the backup volumes of BackupPolicies: applies the objects that [`volume`] builds, and tracks whether the
+//! pod is Ready.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,22 +21,22 @@ use tokio::time::Instant;
 use super::Supervisor;
 use crate::backuppolicy::volume::{self, Objects};
 
-/// How often what is there is compared with what should be, when the policy does not change: certificates run out.
+/// How often the objects of an unchanged policy are applied again, because certificates expire.
 const APPLY_INTERVAL: Duration = Duration::from_secs(300);
-/// How long the API server may take for one volume: backups elsewhere do not wait for it.
+/// The time limit of the API requests for one volume, so that it does not block other backups.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How a volume is.
+/// The state of a backup volume.
 #[derive(Debug)]
 pub(super) struct State {
     /// Generation of the policy that was applied, and when.
     applied: Option<(Option<i64>, Instant)>,
-    /// Why nothing can be stored on it or read from it.
+    /// Why the volume is unusable.
     problem: Option<Failure>,
 }
 
 fn failed(action: &str, what: &str, error: &kube::Error) -> Failure {
-    // Of an answer that is not understood nothing is shown: it may hold what a Secret does.
+    // A response that cannot be parsed is never shown, because it may contain a Secret's data.
     let why = match error {
         kube::Error::Api(status) => status.message.clone(),
         _ => "the API server request failed".to_owned(),
@@ -44,7 +45,7 @@ fn failed(action: &str, what: &str, error: &kube::Error) -> Failure {
 }
 
 impl Supervisor {
-    /// What keeps a volume from being used; none where the target is none.
+    /// Why a policy's volume is unusable; `None` also if its target is not a volume.
     pub(super) fn volume_problem(&self, policy: &BackupPolicy) -> Option<Failure> {
         policy.spec.target.volume.as_ref()?;
         match self.volumes.get(&policy.uid().unwrap_or_default()) {
@@ -53,7 +54,7 @@ impl Supervisor {
         }
     }
 
-    /// Applies what is missing, and looks at the pods.
+    /// Applies each volume's objects when that is due, and checks its pods.
     pub(super) async fn look_after_volumes(&mut self, policies: &[Arc<BackupPolicy>]) {
         let wanted = |policy: &&Arc<BackupPolicy>| {
             policy.spec.target.volume.is_some() && policy.metadata.deletion_timestamp.is_none()
@@ -70,7 +71,7 @@ impl Supervisor {
                 Some(rival) => State { applied: None, problem: Some(rival) },
                 None => {
                     let looked = tokio::time::timeout(APPLY_TIMEOUT, async {
-                        // What is paused is left as it is, and may be used.
+                        // The objects of a paused policy are not changed, but stay in use.
                         if !is_fresh && !is_paused(&**policy) {
                             self.apply_volume(policy).await?;
                         }
@@ -124,7 +125,7 @@ impl Supervisor {
         {
             quorumail_mail_controller::runtime::user_ids::leave_to_platform(&mut spec.template);
         }
-        // First what may be refused, then what would show it only by a pod that waits.
+        // Apply the claim first: its refusal would otherwise show only as a pending pod.
         if let Some(claim) = &claim {
             self.apply_one::<PersistentVolumeClaim>(policy, claim, false).await?;
         } else if let Some(name) = volume::claim_name(policy) {
@@ -154,7 +155,7 @@ impl Supervisor {
         }
     }
 
-    /// Made when there is none: of two operators one loses, and uses what the other has made.
+    /// A missing Secret is created, not applied, so that one of two operators fails and then uses the other's.
     async fn apply_secret(&self, policy: &BackupPolicy, namespace: &str) -> Result<(), Failure> {
         let name = volume::name(policy);
         let what = format!("Secret {name}");
@@ -179,7 +180,7 @@ impl Supervisor {
         }
     }
 
-    /// Applies an object, unless there is one of its name that somebody else has made.
+    /// Applies an object, unless a foreign one has its name.
     async fn apply_one<K: Ours + Serialize>(
         &self,
         policy: &BackupPolicy,
