@@ -1,7 +1,7 @@
-//! What resources tell, as metrics: whether MailClusters are Ready, the DNS records of domains by state, how many mailboxes are near their quota, what block
-//! lists say, and for how long changes of resources have waited for the operator.
+//! Exports the resources' statuses as metrics: whether MailClusters are Ready, the domains' DNS records by state, the
+//! mailboxes near their quota, the block list results, and how long changed resources have waited for the operator.
 //!
-//! No address is a label; a domain is one, of which there are as many as MailDomains.
+//! Addresses are never labels. Domains are, because their number is that of the MailDomains.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -24,20 +24,20 @@ use quorumail_crds::{
 
 use crate::runtime::{context::Context, observations::block_lists::Figures};
 
-/// How often they are told anew.
+/// How often the metrics are refreshed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Namespace and name of the MailCluster, domain, what the records are for, and their state.
+/// Labels: the MailCluster's namespace and name, the domain, and the records' purpose and state.
 type OfRecords = [String; 5];
-/// Namespace and name of the MailCluster.
+/// Labels: the MailCluster's namespace and name.
 type OfCluster = [String; 2];
-/// The same, and whether they are wanted or ready.
+/// Labels: the MailCluster's namespace and name, and `wanted` or `ready`.
 type OfNodes = [String; 3];
 
-/// Namespace, MailCluster, block list, and what it says.
+/// Labels: the namespace, the MailCluster, the block list, and its result.
 type OfLists = [String; 4];
 
-/// Sets what there is, and takes out what was shown and is not there any more.
+/// Sets the current series of a gauge, and removes the stale ones.
 fn show<const N: usize>(
     gauge: &IntGaugeVec,
     shown: &mut BTreeSet<[String; N]>,
@@ -52,13 +52,13 @@ fn show<const N: usize>(
     *shown = figures.into_keys().collect();
 }
 
-/// Changes that the operator has not answered yet: since when it was seen that they wait. A later change of the same object
-/// waits as long as the first.
+/// The objects with unreconciled changes, and when each was first seen. A later change of the same object keeps that
+/// time.
 #[derive(Default)]
 struct Waiting(HashMap<(&'static str, Key), Instant>);
 
 impl Waiting {
-    /// Looks again; answers how long the oldest of each kind waits, in seconds.
+    /// Updates the waiting objects. Returns the longest wait of each kind, in seconds.
     fn look<const N: usize>(
         &mut self,
         kinds: [(&'static str, Vec<Key>); N],
@@ -78,8 +78,8 @@ impl Waiting {
     }
 }
 
-/// Objects of a kind whose status is of an earlier version, or whose deletion has not ended. Those that somebody paused wait for that
-/// person.
+/// The objects whose status is of an earlier generation, or whose deletion is pending. Paused ones wait for the user,
+/// and do not count.
 fn unanswered<K>(objects: &[Arc<K>], observed: impl Fn(&K) -> Option<i64>) -> Vec<Key>
 where
     K: Resource<DynamicType = ()>,
@@ -140,7 +140,8 @@ pub async fn run(context: Arc<Context>) {
     }
 }
 
-/// Whether each is Ready, and how many mailnodes it is to have and has. What a rehearsal makes is nobody's mail service.
+/// Whether each cluster is Ready, and its desired and ready mailnodes. Rehearsal clusters serve no users, and are
+/// omitted.
 fn of_clusters(clusters: &[Arc<MailCluster>]) -> (BTreeMap<OfCluster, i64>, BTreeMap<OfNodes, i64>) {
     let (mut ready, mut nodes) = (BTreeMap::new(), BTreeMap::new());
     for cluster in clusters.iter().filter(|cluster| !is_rehearsal(cluster)) {
@@ -157,7 +158,8 @@ fn of_clusters(clusters: &[Arc<MailCluster>]) -> (BTreeMap<OfCluster, i64>, BTre
     (ready, nodes)
 }
 
-/// Whether no Kubernetes node has most replicas of a partition. Nothing of those that there may be but one node for.
+/// Whether no Kubernetes node holds a majority of a partition's replicas. Clusters that may have only one node are
+/// omitted.
 fn of_replicas(clusters: &[Arc<MailCluster>]) -> BTreeMap<OfCluster, i64> {
     let of_one = |cluster: &Arc<MailCluster>| {
         let apart = find(&cluster.status.as_ref()?.conditions, kind::REPLICAS_APART)?;
@@ -186,7 +188,8 @@ fn of_domains(
     cluster_of: impl Fn(&str, Option<&ClusterRef>) -> Option<Key>,
 ) -> BTreeMap<OfRecords, i64> {
     let mut figures = BTreeMap::new();
-    // The keys of who has lost a claim do not belong in DNS: they would sign in the name of who has the domain.
+    // The keys of a MailDomain that has lost its claim must not be in DNS: they would sign in the name of the domain's
+    // owner.
     let has_lost = |domain: &MailDomain| {
         let ready = domain.status.as_ref().and_then(|status| find(&status.conditions, kind::READY));
         ready.is_some_and(|ready| ready.reason == reason::CONFLICT)
@@ -217,7 +220,7 @@ fn of_mailboxes(
     cluster_of: impl Fn(&str, Option<&ClusterRef>) -> Option<Key>,
 ) -> BTreeMap<OfCluster, i64> {
     let mut figures = BTreeMap::new();
-    // Many mailboxes name few clusters: each is looked for once.
+    // Many mailboxes name few clusters, so each is looked up once.
     let mut clusters: BTreeMap<(String, Option<Key>), Option<Key>> = BTreeMap::new();
     for mailbox in mailboxes {
         let namespace = mailbox.namespace().unwrap_or_default();
@@ -262,7 +265,7 @@ mod tests {
         let all = [
             domain(&format!("spec: {{domain: Example.org}}, status: {{dnsRecords: {records}}}")),
             domain("spec: {domain: b.org, clusterRef: {name: gone}}"),
-            // Of who has lost the claim nothing counts.
+            // A MailDomain that has lost its claim does not count.
             domain(&format!(
                 "spec: {{domain: example.org}}, status: {{dnsRecords: {records}, conditions: [{{type: Ready, status: \"False\",
                 reason: Conflict, message: m, lastTransitionTime: \"2026-01-01T00:00:00Z\"}}]}}"

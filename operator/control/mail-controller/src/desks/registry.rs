@@ -212,7 +212,7 @@ fn resources(stores: &Stores, cluster: &Arc<MailCluster>) -> Resources {
 /// Reads from the watches, without a request to the API server.
 struct WatchView {
     stores: Arc<Stores>,
-    /// Of the SupportDesk.
+    /// The UID of the SupportDesk.
     uid: String,
     /// The desk's resources when it was built.
     own: Arc<Resources>,

@@ -1,7 +1,8 @@
-//! Whether mailnodes share a Kubernetes node whose loss would stop partitions, and which of them is to leave it. Pure.
+//! Detects mailnodes that share a Kubernetes node whose loss would stop partitions, and selects one to move. Pure.
 //!
-//! While a node is drained Kubernetes starts its pod beside another one, and leaves it there. A pod that came with its volume can go on
-//! with it: the operator takes it away once a node that had a mailnode before has none and takes pods. Of others people are told.
+//! When a node is drained, Kubernetes may start its pod next to another mailnode, and leaves it there. A pod whose
+//! volume came along can move again, so the operator evicts it once a node that used to have a mailnode is free and
+//! schedulable. Other cases are reported to the administrator.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,13 +21,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{status, update::passed, volumes::Claims};
 
-/// How long mailnodes must have shared a Kubernetes node before replicas are moved for it: one that is drained is back by then as a rule.
+/// How long mailnodes must have shared a Kubernetes node before replicas are moved. A drained node is usually back by
+/// then.
 const LASTING: Duration = Duration::from_secs(600);
 
 /// Names of the Kubernetes nodes that mailnodes are on, by the number of the mailnode.
 pub type Places = BTreeMap<u64, String>;
 
-/// Where each mailnode is whose pod has a Kubernetes node and is not ending.
+/// The Kubernetes node of each mailnode whose pod is scheduled and not terminating.
 pub fn places(cluster: &MailCluster, pods: &[Pod]) -> Places {
     let prefix = format!("{}-", cluster.name_any());
     let place = |pod: &Pod| {
@@ -37,7 +39,7 @@ pub fn places(cluster: &MailCluster, pods: &[Pod]) -> Places {
     pods.iter().filter_map(place).collect()
 }
 
-/// A Kubernetes node that has most replicas of some groups.
+/// A Kubernetes node that holds a majority of the replicas of some groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Crowd {
     /// Its name.
@@ -48,10 +50,11 @@ pub struct Crowd {
     pub groups: usize,
 }
 
-/// The Kubernetes node whose loss would stop most groups; none where no loss of one stops any. Groups with a single replica are as asked.
-pub fn crowd(told: &ClusterStatus, places: &Places) -> Option<Crowd> {
+/// The Kubernetes node whose loss would stop the most groups; `None` if no single loss stops any. Groups with one
+/// replica are intentional, and ignored.
+pub fn crowd(reported: &ClusterStatus, places: &Places) -> Option<Crowd> {
     let mut stopped: BTreeMap<&str, usize> = BTreeMap::new();
-    for group in status::groups(told).into_values().filter(|group| group.voters.len() > 1) {
+    for group in status::groups(reported).into_values().filter(|group| group.voters.len() > 1) {
         let mut voters: BTreeMap<&str, usize> = BTreeMap::new();
         for host in group.voters.iter().filter_map(|voter| places.get(voter)) {
             *voters.entry(host).or_default() += 1;
@@ -65,26 +68,27 @@ pub fn crowd(told: &ClusterStatus, places: &Places) -> Option<Crowd> {
     Some(Crowd { host: host.to_owned(), mailnodes: there.map(|(number, _)| *number).collect(), groups })
 }
 
-/// What is kept, with the StatefulSet, of when no Kubernetes node had most replicas of a group.
+/// The last placement in which no Kubernetes node held a majority of a group. It is stored on the StatefulSet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Apart {
     /// Where all mailnodes were.
     pub places: Places,
-    /// The uids of their PersistentVolumeClaims. A volume that was made later may be kept where it is.
+    /// The UIDs of their PersistentVolumeClaims. A volume that was created later may be bound to its node.
     pub claims: Claims,
-    /// Those that were taken away since to be apart again. Once each: Kubernetes may have no other place for one.
+    /// The mailnodes that have been evicted since to restore the spread. Each is evicted once, because Kubernetes may
+    /// have no other place for it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub moved: BTreeSet<u64>,
 }
 
 impl Apart {
-    /// Whether nothing is kept.
+    /// Whether no placement is recorded.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
 
-    /// The mailnode that is to leave a crowd, and the Kubernetes nodes that had one and have none now.
+    /// The mailnode to move off a shared node, and the Kubernetes nodes that used to have a mailnode and are now free.
     pub fn guest(&self, crowd: &Crowd, now: &Places, claims: &Claims) -> Option<(u64, BTreeSet<&str>)> {
         let came = |number: &u64| {
             !self.moved.contains(number)
@@ -99,11 +103,11 @@ impl Apart {
     }
 }
 
-/// The condition; none where there is but one mailnode, and while one is on no Kubernetes node: then it stays as it was. `moves`: whether the
-/// operator may read Kubernetes nodes, without which it moves none.
+/// The ReplicasApart condition. `None` for a single mailnode, and while one is unscheduled, in which case the condition
+/// stays as it was. `moves` says whether the operator may read Kubernetes nodes, without which it moves no pod.
 pub fn condition(
     cluster: &MailCluster,
-    told: Option<&ClusterStatus>,
+    reported: Option<&ClusterStatus>,
     (now, claims): (&Places, &Claims),
     apart: &Apart,
     moves: bool,
@@ -112,14 +116,14 @@ pub fn condition(
     if cluster.spec.nodes == 1 {
         return None;
     }
-    let Some(told) = told else {
+    let Some(reported) = reported else {
         return Some(Observed::unknown(KIND, reason::NOT_REACHABLE, "no mailnode is reachable"));
     };
-    if now.len() < told.nodes.len() {
-        // A pod that is replaced may come back beside another, or apart.
+    if now.len() < reported.nodes.len() {
+        // A pod that is being replaced may or may not be scheduled next to another.
         return None;
     }
-    let Some(crowd) = crowd(told, now) else {
+    let Some(crowd) = crowd(reported, now) else {
         let text = "no Kubernetes node holds a majority of any partition's replicas";
         return Some(Observed::yes(KIND, reason::SPREAD, text));
     };
@@ -146,7 +150,7 @@ pub fn condition(
     Some(Observed::no(KIND, if alone { reason::ONE_NODE } else { reason::SHARED_NODE }, text))
 }
 
-/// Whether most replicas of some group have been on one Kubernetes node for long.
+/// Whether one Kubernetes node has held a majority of some group's replicas for a long time.
 pub fn lasts(cluster: &MailCluster, now: Timestamp) -> bool {
     let conditions = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
     let apart = find(conditions, kind::REPLICAS_APART);

@@ -37,7 +37,7 @@ fn a_node_counts_when_its_loss_would_stop_a_group() {
     assert_eq!(crowd(&three, &on(&["a", "b", "c"])), None);
     let crowded = crowd(&three, &on(&["a", "b", "b"])).unwrap();
     assert_eq!(crowded, Crowd { host: "b".into(), mailnodes: [1, 2].into(), groups: 2 });
-    // Five mailnodes on three nodes share some; what counts is who holds the same group.
+    // Five mailnodes on three nodes must share some. Only replicas of the same group count.
     let shared = on(&["a", "b", "c", "a", "b"]);
     assert_eq!(crowd(&told(&[&[0, 1, 2, 3, 4], &[0, 1, 2], &[2, 3, 4]]), &shared), None);
     assert_eq!(crowd(&told(&[&[0, 1, 2, 3, 4], &[0, 3, 2], &[2, 3, 4]]), &shared).unwrap().groups, 1);
@@ -56,7 +56,7 @@ fn the_pod_of_a_drained_node_goes_back_with_its_volume_once() {
     others.insert(0, "made there".to_owned());
     assert_eq!(was_on(&["a", "b", "c"]).guest(&crowd, &now, &others), None, "the volume may be local");
     assert_eq!(was_on(&["b", "b", "c"]).guest(&crowd, &now, &claims()), None, "nobody came there");
-    // It need not be the node that it was on: another one is there by now.
+    // The free node need not be its previous one, which another mailnode has taken.
     let swapped = on(&["c", "a", "c"]);
     let crowd = super::crowd(&told(&[&[0, 1, 2]]), &swapped).unwrap();
     assert_eq!(was_on(&["a", "b", "c"]).guest(&crowd, &swapped, &claims()), Some((0, ["b"].into())));

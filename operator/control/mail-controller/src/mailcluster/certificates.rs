@@ -1,4 +1,4 @@
-//! The certificates of a MailCluster: which of the stored ones stay, and which are made anew.
+//! Decides which stored certificates of a MailCluster are kept, and issues the others.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-/// What is stored in Secrets, as far as it is there.
+/// The certificate Secrets that exist.
 #[derive(Debug, Default)]
 pub struct Stored {
     /// `<mc>-ca`.
@@ -33,14 +33,14 @@ impl Stored {
     }
 }
 
-/// What should be stored.
+/// The certificates to store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificates {
-    /// The cluster's own authority.
+    /// The cluster's own CA.
     pub authority: CertifiedPem,
-    /// Of the mailnodes.
+    /// The mailnodes' certificate.
     pub node: CertifiedPem,
-    /// Of the operator.
+    /// The operator's certificate.
     pub operator: CertifiedPem,
     /// For mail clients, when it is self-signed.
     pub public: Option<CertifiedPem>,
@@ -51,7 +51,7 @@ fn pair(secret: Option<&Secret>) -> Option<CertifiedPem> {
     Some(CertifiedPem { cert: text(secret, CERT_KEY)?, key: text(secret, KEY_KEY)? })
 }
 
-/// Why mailnodes cannot serve with the certificate and the key of a Secret, as they find out when they load them; none where they can.
+/// Why the mailnodes would fail to load a Secret's certificate and key; `None` if they are usable.
 pub fn unusable(secret: &Secret) -> Option<String> {
     let CertifiedPem { cert, key } = pair(Some(secret))?;
     let chain = CertificateDer::pem_slice_iter(cert.as_bytes()).collect::<Result<Vec<_>, _>>();
@@ -70,7 +70,8 @@ pub fn unusable(secret: &Secret) -> Option<String> {
     }
 }
 
-/// Keeps what is stored and still good, and makes the rest. `public_names`: for a self-signed certificate; empty: none.
+/// Keeps the stored certificates that are still valid, and issues the rest. `public_names` are the names of the
+/// self-signed certificate; empty if none is needed.
 pub fn current(
     stored: &Stored,
     cluster: &str,
@@ -108,7 +109,7 @@ pub fn current(
     })
 }
 
-/// One that somebody else issued was there before and is not kept.
+/// Whether it is self-signed for these names. One left by another issuer is not kept.
 fn is_for(public: &CertifiedPem, names: &[String]) -> bool {
     pki::inspect(&public.cert).is_ok_and(|facts| facts.names == names && facts.is_self_signed)
 }
@@ -188,7 +189,7 @@ mod tests {
             let told = why(cert, key).unwrap();
             assert!(told.contains(words) && !told.contains("PRIVATE"), "{told}");
         }
-        // It has ended, which is told elsewhere.
+        // It has expired, which is reported elsewhere.
         let old = pki::self_signed(&names, Timestamp::now() - SignedDuration::from_hours(24 * 400)).unwrap();
         assert_eq!(why(&old.cert, &old.key), None);
     }

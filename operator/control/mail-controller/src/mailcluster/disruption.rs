@@ -1,7 +1,7 @@
-//! Which mailnodes somebody who empties Kubernetes nodes may take away: the PodDisruptionBudget. Pure.
+//! Builds the PodDisruptionBudget, which decides which mailnodes a node drain may evict. Pure.
 //!
-//! Kubernetes counts pods that are ready, and one is while its replicas still catch up. So the budget is what the mailnodes tell of their
-//! replicas: none may go while one is lacking.
+//! Kubernetes counts ready pods, but a pod is ready while its replicas are still catching up. The budget therefore
+//! follows the mailnodes' replication status, and allows no eviction while a replica is missing.
 
 use std::collections::BTreeSet;
 
@@ -18,27 +18,28 @@ use super::{
     status,
 };
 
-/// Which pods may be taken away.
+/// Which pods may be evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Drains {
     /// One at a time: every partition has at most three replicas, of which two must stay.
     One,
-    /// Those that are not ready. All that is lacking is on one mailnode, and its Kubernetes node may have to be emptied for it to get well.
+    /// Only pods that are not ready. All missing replicas are on one mailnode, whose Kubernetes node may have to be
+    /// drained for it to recover.
     Unready,
-    /// None.
+    /// No pod.
     Nobody,
 }
 
 impl Drains {
-    /// From what the mailnodes tell; while nobody knows whether replicas are lacking none may go.
-    pub fn of(told: Option<&ClusterStatus>) -> Self {
-        let Some(told) = told else { return Self::Nobody };
-        let staying = told.nodes.iter().filter(|node| !node.leaving).count();
+    /// Derives it from the mailnodes' status. While that is unknown, no pod may be evicted.
+    pub fn of(reported: Option<&ClusterStatus>) -> Self {
+        let Some(reported) = reported else { return Self::Nobody };
+        let staying = reported.nodes.iter().filter(|node| !node.leaving).count();
         let is_ready = |node: &NodeReport| node.reachable && node.status.as_ref().is_some_and(|s| s.ready);
         let mut lacking: BTreeSet<u64> =
-            told.nodes.iter().filter(|node| !is_ready(node)).map(|node| node.node).collect();
-        let groups = status::groups(told);
-        for number in 0..=told.partitions {
+            reported.nodes.iter().filter(|node| !is_ready(node)).map(|node| node.node).collect();
+        let groups = status::groups(reported);
+        for number in 0..=reported.partitions {
             let Some(group) = groups.get(&number).filter(|group| group.leader.is_some()) else {
                 return Self::Nobody;
             };
@@ -93,7 +94,7 @@ mod tests {
         }
     }
 
-    fn told(groups: [GroupStatus; 3], unready: &[u64]) -> ClusterStatus {
+    fn reported(groups: [GroupStatus; 3], unready: &[u64]) -> ClusterStatus {
         let node = |node| NodeReport {
             node,
             reachable: true,
@@ -112,17 +113,21 @@ mod tests {
     fn no_second_node_is_drained_while_replicas_of_the_first_catch_up() {
         let whole = |number| group(number, &[0, 1, 2]);
         let all = [whole(0), whole(1), whole(2)];
-        assert_eq!(Drains::of(Some(&told(all.clone(), &[]))), Drains::One);
-        assert_eq!(Drains::of(Some(&told(all.clone(), &[2]))), Drains::Unready);
-        assert_eq!(Drains::of(Some(&told(all.clone(), &[1, 2]))), Drains::Nobody);
+        assert_eq!(Drains::of(Some(&reported(all.clone(), &[]))), Drains::One);
+        assert_eq!(Drains::of(Some(&reported(all.clone(), &[2]))), Drains::Unready);
+        assert_eq!(Drains::of(Some(&reported(all.clone(), &[1, 2]))), Drains::Nobody);
         let catches_up = [whole(0), group(1, &[0, 1]), whole(2)];
-        assert_eq!(Drains::of(Some(&told(catches_up, &[]))), Drains::Unready, "its pod is ready");
+        assert_eq!(Drains::of(Some(&reported(catches_up, &[]))), Drains::Unready, "its pod is ready");
         let two = [whole(0), group(1, &[0, 1]), group(2, &[0, 2])];
-        assert_eq!(Drains::of(Some(&told(two, &[]))), Drains::Nobody);
+        assert_eq!(Drains::of(Some(&reported(two, &[]))), Drains::Nobody);
         let leaderless = [whole(0), whole(1), GroupStatus { leader: None, ..whole(2) }];
-        assert_eq!(Drains::of(Some(&told(leaderless, &[]))), Drains::Nobody);
+        assert_eq!(Drains::of(Some(&reported(leaderless, &[]))), Drains::Nobody);
         let alone = [whole(0), whole(1), GroupStatus { voters: vec![0], in_sync: vec![0], ..whole(2) }];
-        assert_eq!(Drains::of(Some(&told(alone, &[]))), Drains::Nobody, "the others are not taken in yet");
+        assert_eq!(
+            Drains::of(Some(&reported(alone, &[]))),
+            Drains::Nobody,
+            "the others are not taken in yet"
+        );
         assert_eq!(Drains::of(None), Drains::Nobody);
     }
 

@@ -1,7 +1,7 @@
-//! Kubernetes nodes that do not answer any more, and what it means for the pods that were on them. What decides is pure.
+//! Detects lost Kubernetes nodes, and their effect on pods. The decisions are pure.
 //!
-//! A pod on a lost node is not to blame: it is neither replaced nor is the template that it was made from taken back. Most of it is
-//! told by the Pod alone; a pod that was still starting is known to be lost only where Nodes may be read.
+//! A pod on a lost node is not at fault, so it is not replaced, and its template is not rolled back. The Pod usually
+//! shows the loss by itself; for one that was still starting, the operator must be allowed to read Nodes.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use kube::Api;
 
 use super::update::passed;
 
-/// How long after its time to end a pod may still be there before its node counts as lost.
-const ENDING: std::time::Duration = std::time::Duration::from_secs(60);
+/// How long a pod may outlast its deletion time before its node counts as lost.
+const TERMINATION_GRACE: std::time::Duration = std::time::Duration::from_secs(60);
 /// Taints that Kubernetes sets on nodes that are lost or being drained, as the scheduler names them.
 const TAINTS: [&str; 4] = [
     "node.kubernetes.io/unreachable",
@@ -21,8 +21,8 @@ const TAINTS: [&str; 4] = [
     "node.kubernetes.io/unschedulable",
 ];
 
-/// The Kubernetes nodes, of those that pods run on which are not ready, that are gone or do not say that they are ready.
-/// Those that may not be read are left out, and without `nodes` all.
+/// The Kubernetes nodes of unready pods that are gone or not Ready. Nodes that cannot be read are omitted, and so are
+/// all without `nodes`.
 pub async fn silent(nodes: Option<&Api<Node>>, pods: &[Pod]) -> BTreeSet<String> {
     let Some(nodes) = nodes else { return BTreeSet::new() };
     let unready = pods.iter().filter(|pod| !is(&status(pod), "Ready", "True"));
@@ -46,8 +46,8 @@ fn says_ready(node: &Node) -> bool {
     conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True")
 }
 
-/// Whether one of these Kubernetes nodes takes pods with such tolerations. Those that may not be read do not count, and without `nodes`
-/// none does.
+/// Whether any of these Kubernetes nodes is schedulable for pods with these tolerations. Nodes that cannot be read do
+/// not count, nor does any without `nodes`.
 pub async fn take_pods(
     nodes: Option<&Api<Node>>,
     names: &BTreeSet<&str>,
@@ -71,7 +71,7 @@ fn takes_pods(node: &Node, tolerations: &[Toleration]) -> bool {
     says_ready(node) && spec.unschedulable != Some(true) && taints.all(tolerated)
 }
 
-/// As Kubernetes compares them: what a toleration leaves out fits all.
+/// Matches as Kubernetes does: an empty key or effect in the toleration matches any.
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     let fits =
         |wish: &Option<String>, has: &str| wish.as_deref().is_none_or(|wish| wish.is_empty() || wish == has);
@@ -94,19 +94,21 @@ fn is(status: &PodStatus, kind: &str, value: &str) -> bool {
     condition(status, kind).is_some_and(|c| c.status == value)
 }
 
-/// Why a pod that is not ready is so because of its Kubernetes node, and what to do, in words; none when it is not.
+/// If a pod is unready because of its Kubernetes node: a message with the cause and the remedy.
 pub fn lost(pod: &Pod, silent: &BTreeSet<String>, now: Timestamp) -> Option<String> {
     let status = status(pod);
     if is(&status, "Ready", "True") && pod.metadata.deletion_timestamp.is_none() {
         return None;
     }
     let Some(host) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) else {
-        return homeless(&status);
+        return waits_for_lost_node(&status);
     };
-    // When a node is lost Kubernetes says in its kubelet's place that its pods are not ready, and that alone.
+    // When a node is lost, Kubernetes sets its pods' Ready condition to false on the kubelet's behalf, and changes
+    // nothing else.
     let gates = pod.spec.as_ref().is_some_and(|s| s.readiness_gates.as_ref().is_some_and(|g| !g.is_empty()));
     let marked = !gates && is(&status, "Ready", "False") && is(&status, "ContainersReady", "True");
-    let overdue = pod.metadata.deletion_timestamp.as_ref().is_some_and(|time| passed(time.0, now, ENDING));
+    let overdue =
+        pod.metadata.deletion_timestamp.as_ref().is_some_and(|time| passed(time.0, now, TERMINATION_GRACE));
     let told = status.reason.as_deref() == Some("NodeLost");
     (silent.contains(host) || marked || overdue || told).then(|| {
         format!(
@@ -116,8 +118,8 @@ pub fn lost(pod: &Pod, silent: &BTreeSet<String>, now: Timestamp) -> Option<Stri
     })
 }
 
-/// Of a pod that is on no node: whether it waits for the one that it was on, because its volume is there.
-fn homeless(status: &PodStatus) -> Option<String> {
+/// Detects an unscheduled pod that waits for its previous node, because its volume is there.
+fn waits_for_lost_node(status: &PodStatus) -> Option<String> {
     let scheduled = condition(status, "PodScheduled").filter(|c| c.status == "False")?;
     let words = scheduled.message.as_deref()?;
     let volume = words.contains("PersistentVolume's node affinity") || words.contains("volume node affinity");

@@ -1,8 +1,8 @@
-//! The certificate for mail clients from an issuer of cert-manager (`spec.tls.issuerRef`): the Certificate that is asked for, and what
-//! came of it. Whoever issues it writes the Secret, and the mailnodes take it up as any other.
+//! Requests the certificate for mail clients from a cert-manager issuer (`spec.tls.issuerRef`), and reports the result.
+//! cert-manager writes the Secret, and the mailnodes load it like any other.
 //!
-//! cert-manager may not be installed, or be installed later, so its objects are dynamic ones, and are read with each round instead of
-//! being watched. Nothing is written as long as the Certificate is as it should be.
+//! cert-manager may be absent or installed later, so its objects are dynamic, and are read in each reconciliation
+//! instead of being watched. A Certificate that is up to date is not written.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
@@ -38,17 +38,17 @@ use crate::runtime::{
 
 /// Annotation by which cert-manager says for which Certificate it wrote a Secret.
 const WRITTEN_FOR: &str = "cert-manager.io/certificate-name";
-/// Characters that are told of what cert-manager says.
-const MAX_WORDS: usize = 600;
-/// Names in a certificate: Let's Encrypt signs no more, and there are mail programs that read no longer ones.
+/// The most characters of a cert-manager message that a condition shows.
+const MAX_MESSAGE_CHARS: usize = 600;
+/// The most names in a certificate. Let's Encrypt signs no more, and some mail clients cannot read longer certificates.
 pub const MAX_NAMES: usize = 100;
 
-/// What there is of the certificate.
+/// The state of the certificate's issuance.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Issuance {
-    /// The condition CertificateReady, where an issuer is asked.
+    /// The CertificateReady condition, if an issuer is configured.
     pub condition: Option<Observed>,
-    /// What keeps mailnodes from being started; a condition of type Ready.
+    /// Why the mailnodes cannot start, as a Ready condition.
     pub problem: Option<Observed>,
 }
 
@@ -62,10 +62,11 @@ fn api(cluster: &MailCluster, context: &Context) -> Api<DynamicObject> {
     Api::namespaced_with(context.client.clone(), &namespace, &resource())
 }
 
-/// The hosts beside the hostname that the certificate is to name: those of MTA-STS policies (RFC 8461 3.3), and after them those that mail
-/// programs ask for settings. Of domains that are served and have a policy, once the hosts are in DNS: an issuer that cannot vouch for one
-/// name refuses all of them, and only with a policy does it have to know the domain. Where DNS does not answer it stays as it was
-/// `before`. Older domains first. Last come the hosts of `spec.autodiscover.host`, which need no policy.
+/// The hosts that the certificate should name besides the hostname: the MTA-STS policy hosts (RFC 8461 3.3), then the
+/// autoconfiguration hosts, older domains first. Only served domains with a policy count, because only those require
+/// the issuer to know the domain. A host must be in DNS, because an issuer that cannot validate one name refuses all.
+/// If DNS does not respond, a host stays as it was `before`. Last come the hosts of `spec.autodiscover.host`, which
+/// need no policy.
 pub fn web_hosts(domains: &[impl AsRef<MailDomain>], before: &[&str]) -> Vec<String> {
     let has_hosts = |domain: &&MailDomain| {
         let conditions = domain.status.as_ref().map_or(&[][..], |status| &status.conditions);
@@ -75,7 +76,7 @@ pub fn web_hosts(domains: &[impl AsRef<MailDomain>], before: &[&str]) -> Vec<Str
     };
     let mut served: Vec<_> = domains.iter().map(AsRef::as_ref).filter(has_hosts).collect();
     served.sort_by_key(|domain| age(*domain));
-    // Of a name that leads elsewhere it is told where.
+    // For a name that points elsewhere, `found` holds its target.
     let leads_here = |record: &&DnsRecord| match record.state {
         DnsState::Present => record.found.is_none(),
         DnsState::Unknown => before.contains(&record.name.as_str()),
@@ -92,12 +93,12 @@ pub fn web_hosts(domains: &[impl AsRef<MailDomain>], before: &[&str]) -> Vec<Str
     of_all(STS_HOST).chain(of_all(SETTINGS_HOST)).chain(for_outlook).collect()
 }
 
-/// The Certificate, where an issuer is named. It goes with its MailCluster. `hosts`: see [`web_hosts`]; it names the first of them,
-/// as many as there is room for.
+/// The Certificate, if an issuer is configured. The MailCluster owns it. It names as many of `hosts` as fit, in order;
+/// see [`web_hosts`].
 pub fn certificate(cluster: &MailCluster, hosts: &[String]) -> Option<DynamicObject> {
     let issuer = cluster.spec.tls.issuer_ref.as_ref()?;
     let name = Names::new(&cluster.name_any()).public_tls;
-    // No names of the Service beside a hostname: an issuer that the world trusts refuses all when it cannot vouch for one.
+    // With a hostname, the Service's names are omitted: a public issuer refuses all names if it cannot validate one.
     let mut names = match &cluster.spec.hostname {
         Some(hostname) => vec![hostname.clone()],
         None => service_names(cluster).to_vec(),
@@ -116,7 +117,7 @@ pub fn certificate(cluster: &MailCluster, hosts: &[String]) -> Option<DynamicObj
     Some(object)
 }
 
-/// Whether the operator made it, for this MailCluster or one of the same name before it.
+/// Whether the operator created it, for this MailCluster or an earlier one of the same name.
 fn is_ours(cluster: &MailCluster, found: &ObjectMeta) -> bool {
     let label = |key: &str| found.labels.as_ref().and_then(|labels| labels.get(key)).map(String::as_str);
     is_owned(cluster, found)
@@ -128,7 +129,7 @@ fn is_owned(cluster: &MailCluster, found: &ObjectMeta) -> bool {
     found.owner_references.iter().flatten().any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
 }
 
-/// Whether Secret `<mc>-tls` is somebody else's: neither made by the operator nor written for its Certificate.
+/// Whether the Secret `<mc>-tls` is foreign: neither created by the operator nor written for its Certificate.
 fn is_foreign(cluster: &MailCluster, secret: &Secret) -> bool {
     let written_for = secret.annotations().get(WRITTEN_FOR);
     !is_ours(cluster, &secret.metadata) && written_for != Some(&Names::new(&cluster.name_any()).public_tls)
@@ -141,11 +142,11 @@ fn conflict(kind: &'static str, name: &str) -> Observed {
     Observed::no(kind, reason::CONFLICT, text)
 }
 
-/// What a Certificate says of itself, as the condition CertificateReady.
+/// Converts a Certificate's status to the CertificateReady condition.
 pub fn observed(certificate: &DynamicObject) -> Observed {
     let (name, kind) = (certificate.name_any(), kind::CERTIFICATE_READY);
     let conditions = certificate.data.pointer("/status/conditions").and_then(Value::as_array);
-    // What was said of an earlier version of it says nothing of this one.
+    // A condition from an earlier generation does not apply.
     let is_current = |condition: &Value| {
         condition["observedGeneration"]
             .as_i64()
@@ -155,7 +156,7 @@ pub fn observed(certificate: &DynamicObject) -> Observed {
         conditions.into_iter().flatten().find(|condition| condition["type"] == type_ && is_current(condition))
     };
     let words = |condition: &Value| -> String {
-        condition["message"].as_str().unwrap_or_default().chars().take(MAX_WORDS).collect()
+        condition["message"].as_str().unwrap_or_default().chars().take(MAX_MESSAGE_CHARS).collect()
     };
     let ready = of("Ready");
     if let Some(ready) = ready.filter(|ready| ready["status"] == "True") {
@@ -167,7 +168,7 @@ pub fn observed(certificate: &DynamicObject) -> Observed {
         return Observed::no(kind, reason::NOT_ISSUED, text);
     }
     let text = match ready {
-        // Why an issuer does not answer, or that it is not there, is told in the request alone.
+        // Only the CertificateRequest shows why an issuer does not respond, or that it is missing.
         Some(ready) => format!(
             "Certificate {name} is not ready yet: {}; see `kubectl describe certificaterequest`",
             words(ready)
@@ -177,7 +178,7 @@ pub fn observed(certificate: &DynamicObject) -> Observed {
     Observed::no(kind, reason::PENDING, text)
 }
 
-/// Adds that there are more hosts than the certificate has room for.
+/// Extends the message if some hosts do not fit into the certificate.
 fn with_room(observed: Observed, hosts: usize) -> Observed {
     // One name is the hostname's.
     let left_out = hosts.saturating_sub(MAX_NAMES - 1);
@@ -194,7 +195,8 @@ fn with_room(observed: Observed, hosts: usize) -> Observed {
     }
 }
 
-/// That cert-manager's resource types are not there, that the operator may not use them, or that it is refused what it asks.
+/// The condition for an error that means that cert-manager's CRDs are missing, the operator lacks permission, or the
+/// request was refused.
 fn unavailable(error: &kube::Error) -> Option<Observed> {
     let kube::Error::Api(status) = error else { return None };
     let text = match status.code {
@@ -215,8 +217,8 @@ fn is_not_found(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 404)
 }
 
-/// Has the certificate issued where that is asked, and ends that where it is not any more. `stored`: Secret `<mc>-tls`, unless another
-/// one is named.
+/// Requests the certificate if an issuer is configured, and withdraws the request otherwise. `stored` is the Secret
+/// `<mc>-tls`, unless the spec names another.
 pub async fn bring_about(
     cluster: &MailCluster,
     context: &Context,
@@ -234,13 +236,13 @@ pub async fn bring_about(
         return Ok(Issuance { condition, problem: Some(conflict(kind::READY, &name)) });
     }
     if let Some(secret) = stored.filter(|secret| is_owned(cluster, &secret.metadata)) {
-        let_go(cluster, context, secret).await?;
+        disown_secret(cluster, context, secret).await?;
     }
     let condition = ask(cluster, context).await?;
     Ok(Issuance { problem: missing(stored, &condition), condition: Some(condition) })
 }
 
-/// Why mailnodes cannot start without the Secret, in the words of the condition.
+/// If the Secret is not usable yet: a Ready condition with the certificate condition's message.
 fn missing(stored: Option<&Secret>, condition: &Observed) -> Option<Observed> {
     let usable =
         stored.is_some_and(|secret| [CERT_KEY, KEY_KEY].iter().all(|key| text(secret, key).is_some()));
@@ -252,7 +254,7 @@ fn missing(stored: Option<&Secret>, condition: &Observed) -> Option<Observed> {
     })
 }
 
-/// Applies the Certificate unless it is there as it should be.
+/// Applies the Certificate, unless it is up to date.
 async fn ask(cluster: &MailCluster, context: &Context) -> Result<Observed, Error> {
     let (name, api) = (Names::new(&cluster.name_any()).public_tls, api(cluster, context));
     let cannot = |action, error| {
@@ -260,7 +262,7 @@ async fn ask(cluster: &MailCluster, context: &Context) -> Result<Observed, Error
     };
     let found = match api.get(&name).await {
         Ok(found) => Some(found),
-        // The object or its type: applying it tells which.
+        // Either the object or its CRD is missing. Applying it shows which.
         Err(error) if is_not_found(&error) => None,
         Err(error) => return cannot("read", error),
     };
@@ -275,7 +277,8 @@ async fn ask(cluster: &MailCluster, context: &Context) -> Result<Observed, Error
     }
     let before = found.as_ref().and_then(|found| found.data["spec"]["dnsNames"].as_array());
     let before: Vec<_> = before.into_iter().flatten().filter_map(Value::as_str).collect();
-    // Not of other namespaces: who has one could keep the certificate of all from being renewed, by a name that nobody vouches for.
+    // Only the cluster's own namespace counts: a tenant could block the shared certificate's renewal with a name that
+    // cannot be validated.
     let mut domains = members(context, cluster).domains;
     domains.retain(|domain| domain.namespace() == cluster.namespace());
     let hosts = web_hosts(&domains, &before);
@@ -292,8 +295,9 @@ async fn ask(cluster: &MailCluster, context: &Context) -> Result<Observed, Error
     }
 }
 
-/// Leaves the Secret to cert-manager, with what is in it until it is written anew: it does not go with the MailCluster any more.
-async fn let_go(cluster: &MailCluster, context: &Context, secret: &Secret) -> Result<(), Error> {
+/// Hands the Secret over to cert-manager by removing the MailCluster as its owner. Its content stays until it is
+/// reissued.
+async fn disown_secret(cluster: &MailCluster, context: &Context, secret: &Secret) -> Result<(), Error> {
     let others: Vec<_> = secret
         .owner_references()
         .iter()
@@ -308,8 +312,8 @@ async fn let_go(cluster: &MailCluster, context: &Context, secret: &Secret) -> Re
     patched.map(drop).map_err(failed("change the owner of", format!("Secret {name}")))
 }
 
-/// Deletes the Certificate of the time before; whether there is one that is somebody else's and fills the operator's own Secret.
-/// It is looked for only where there may be one: an issuer was asked, or what is in the Secret is not the operator's.
+/// Deletes the operator's earlier Certificate. Returns whether a foreign Certificate writes the operator's Secret. It
+/// looks only if one may exist: an issuer was configured, or the Secret's certificate is not self-signed.
 async fn withdraw(cluster: &MailCluster, context: &Context, stored: Option<&Secret>) -> Result<bool, Error> {
     let was_asked = cluster
         .status

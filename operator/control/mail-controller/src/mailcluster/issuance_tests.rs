@@ -26,7 +26,7 @@ fn without_a_hostname_it_is_for_the_names_of_the_service() {
     assert_eq!(object.data["spec"]["issuerRef"], issuer);
 }
 
-/// A domain with a policy, made in that minute; whether it is served, and what DNS says of its records.
+/// A domain with a policy, created in that minute, with this Ready status and state of its DNS records.
 fn domain(name: &str, minute: u32, ready: &str, state: &str) -> Arc<MailDomain> {
     let record = |name: String, type_: &str| json!({"name": name, "type": type_, "value": "mail.example.org.", "state": state});
     let ready = json!({"type": "Ready", "status": ready, "reason": "Some", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
@@ -115,7 +115,7 @@ fn a_certificate_is_written_again_only_when_it_is_not_as_asked() {
     let wanted = wanted();
     let mut found = wanted.clone();
     assert!(is_as_wanted(&found, &wanted));
-    // What the API server, cert-manager and people add.
+    // Fields that the API server, cert-manager and users add.
     found.data["spec"]["duration"] = "2160h".into();
     found.data["spec"]["privateKey"]["algorithm"] = "RSA".into();
     found.data["status"] = json!({"revision": 1});

@@ -86,16 +86,16 @@ use crate::runtime::{
     user_ids,
 };
 
-/// How often a healthy cluster is asked how it is.
+/// How often a healthy cluster's status is polled.
 const POLL: Duration = Duration::from_secs(15);
-/// How often a cluster that is not Ready is asked.
+/// How often a cluster that is not Ready is polled.
 const POLL_UNREADY: Duration = Duration::from_secs(3);
-/// How often a cluster is asked while pods are replaced.
+/// How often a cluster is polled while pods are replaced.
 const POLL_UPDATE: Duration = Duration::from_secs(1);
-/// For how long a cluster that was Ready must serve no more before it is told not to be, and how often it is asked meanwhile.
+/// How long a Ready cluster must fail before it is reported as not Ready, and how often it is polled meanwhile.
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(500);
-/// Longest wait after errors, which double it from one second.
+/// The longest delay after errors. The delay starts at one second, and doubles.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Clusters that are worked on at the same time.
 const CONCURRENCY: u16 = 8;
@@ -113,16 +113,16 @@ pub enum Error {
         /// Why it failed.
         source: Box<kube::Error>,
     },
-    /// It is being deleted, and still there.
+    /// The object is still being deleted.
     #[error("{0} is still being deleted")]
     NotGone(String),
-    /// A certificate could not be made.
+    /// A certificate could not be issued.
     #[error(transparent)]
     Pki(#[from] PkiError),
 }
 
 impl Error {
-    /// That the API server refused something, as what is to be told of the cluster.
+    /// The Ready condition for a request that the API server refused.
     fn refused(&self) -> Option<Observed> {
         let Self::Api { action, what, source } = self else { return None };
         refused(source, kind::READY, &format!("{action} {what}"))
@@ -181,7 +181,7 @@ async fn reconcile(
     cluster: Arc<DeserializeGuard<Extended<MailCluster>>>,
     context: Arc<Context>,
 ) -> Result<Action, Error> {
-    // One that cannot be read is left as it is; the stores tell of it.
+    // An unreadable MailCluster is left alone; the stores report it.
     let Ok(cluster) = &cluster.0 else { return Ok(Action::await_change()) };
     let started = Instant::now();
     let result = step(cluster, &context).await;
@@ -195,11 +195,11 @@ async fn reconcile(
 async fn step(extended: &Extended<MailCluster>, context: &Context) -> Result<Action, Error> {
     let (cluster, mut extension) = (&extended.resource, extended.status_extension.clone());
     if cluster.metadata.deletion_timestamp.is_some() {
-        // What it owns goes with it by owner references.
+        // Kubernetes deletes its objects through their owner references.
         return Ok(Action::await_change());
     }
     if is_paused(cluster) {
-        // Nobody follows the replicas any more: one node at a time is what can be said without.
+        // Replication is not monitored while paused, so the budget falls back to one node at a time.
         let budget = disruption::budget(cluster, mailnodes(cluster), Drains::One);
         guard(cluster, context, budget.as_ref()).await?;
         report(extended, context, &status::paused(cluster, Timestamp::now()), &extension).await?;
@@ -211,7 +211,7 @@ async fn step(extended: &Extended<MailCluster>, context: &Context) -> Result<Act
     let now = Timestamp::now();
     let stored = stored(cluster, context).await?;
     let issuance = issuance::bring_about(cluster, context, stored.public.as_ref()).await?;
-    // Where somebody else has the Secret of the self-signed certificate there is none to be made.
+    // No self-signed certificate is issued if its Secret is foreign.
     let public_names = if issuance.problem.is_some() { Vec::new() } else { objects::public_names(cluster) };
     let certificates = certificates::current(&stored, &cluster.name_any(), &public_names, now)?;
     let (relay_username, problem) = references(cluster, context).await?;
@@ -234,7 +234,8 @@ async fn step(extended: &Extended<MailCluster>, context: &Context) -> Result<Act
     let mut standby = ObservedStandby::read(cluster, context).await?;
     let cluster = &growth::resolved(cluster, initial_partitions.or(standby.source_partitions()));
     let (known, known_zones) = newest(kept, told_status);
-    // The first list is changed only once a mailnode answers: of volumes that are taken over, they know which list they follow.
+    // The first node list changes only once a mailnode responds: with adopted volumes, only the mailnodes know which
+    // list they follow.
     let next = match (known.generation, told_status) {
         (1, None) => known,
         _ if standby.is_unfinished => known,
@@ -301,7 +302,8 @@ async fn step(extended: &Extended<MailCluster>, context: &Context) -> Result<Act
     {
         repositories::mount(cluster, &mut spec.template);
     }
-    // Without what it refers to the mailnodes could not start; those that run are left running, and serve mail.
+    // Mailnodes could not start without the objects that the spec refers to. Running ones are left alone, and keep
+    // serving mail.
     let problem = problem.or(unfit).or(issuance.problem).or(ending).or(standby.blocker(cluster));
     let is_blocked = problem.is_some();
     let is_founded = rollout.is_founded(cluster);
@@ -311,14 +313,14 @@ async fn step(extended: &Extended<MailCluster>, context: &Context) -> Result<Act
     let done = async {
         seen.unguarded = guard(cluster, context, objects.budget.as_ref()).await?;
         if !is_blocked || is_founded {
-            // Whatever else is wrong: mailnodes whose certificates have ended refuse each other.
+            // Even if other changes are blocked, because mailnodes with expired certificates refuse each other.
             let secrets = sealing_key::add_to(&objects.secrets, cluster, context, &stored).await?;
             apply_certificates(context, &secrets, &stored).await?;
         }
         if is_blocked {
             return Ok::<_, Error>(());
         }
-        // Volumes outlive the ConfigMap: whoever takes them over must know which generations were given.
+        // Volumes outlive the ConfigMap, and a MailCluster that adopts them must know which generations were used.
         if written != Some(shape.generation) {
             volumes::note_nodes(cluster, context, (&shape, &zones)).await?;
         }
@@ -367,7 +369,7 @@ async fn step(extended: &Extended<MailCluster>, context: &Context) -> Result<Act
         }
         Ok(())
     };
-    // Told in the status, and tried again as what failed: nothing but a change by somebody mends it.
+    // A refusal is reported in the status, and retried like any error. Only an administrator can fix it.
     let refused = match done.await.and(protected) {
         Ok(()) => None,
         Err(error) => {
@@ -431,8 +433,8 @@ async fn stored(cluster: &MailCluster, context: &Context) -> Result<Stored, Erro
     })
 }
 
-/// Looks at what no rule of the definition can check, and at the Secrets that the spec refers to: the relay's user name,
-/// and what is missing.
+/// Checks what the CRD's rules cannot, and the Secrets that the spec refers to. Returns the relay's user name, and any
+/// problem.
 async fn references(
     cluster: &MailCluster,
     context: &Context,
@@ -486,19 +488,20 @@ async fn references(
     Ok((username, None))
 }
 
-/// Applies the Secrets with the certificates, the authority's first.
+/// Applies the Secrets with the certificates, the CA first.
 async fn apply_certificates(context: &Context, secrets: &[Secret], stored: &Stored) -> Result<(), Error> {
     if stored.authority.is_none()
         && let Some(authority) = secrets.first()
     {
-        // Made, not applied: of two operators that find none, one must lose before anything is signed with it.
+        // Created, not applied: of two operators that find none, one must fail before anything is signed with its CA.
         let namespace = authority.namespace().unwrap_or_default();
         let api: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         api.create(&params, authority).await.map_err(failed("create Secret", authority.name_any()))?;
     }
     for secret in secrets {
-        // One that is deleted meanwhile is made anew, and does not come back: what has a UID the API server only changes.
+        // With a UID, the API server only updates. A Secret that was deleted meanwhile is thus regenerated, and does
+        // not return with its old content.
         let mut secret = secret.clone();
         secret.metadata.uid = stored.uid(&secret.name_any());
         apply_one(context, &secret).await?;
@@ -542,8 +545,8 @@ async fn apply_service(
     apply_one(context, &wanted).await
 }
 
-/// Applies the PodDisruptionBudget: it guards the pods that there are, whatever else is wrong. Answers why it could not: there are policies
-/// against budgets that let no pod go, and all else must not wait for them.
+/// Applies the PodDisruptionBudget, which protects the existing pods whatever else is wrong. A refusal is returned as a
+/// condition: some admission policies forbid budgets that allow no eviction, and that must not block the rest.
 async fn guard(
     cluster: &MailCluster,
     context: &Context,
@@ -568,7 +571,7 @@ async fn apply_one<K: Ours + Serialize>(context: &Context, object: &K) -> Result
     applied.map_err(failed("apply", what))
 }
 
-/// Deletes the self-signed certificate where another Secret is named, once no pod reads it any more.
+/// Deletes the self-signed certificate if the spec names another Secret. Call it once no pod reads the old one.
 async fn remove_certificate(cluster: &MailCluster, context: &Context) -> Result<(), Error> {
     let own = Names::new(&cluster.name_any()).public_tls;
     let key = (cluster.namespace().unwrap_or_default(), own.clone());
@@ -578,7 +581,7 @@ async fn remove_certificate(cluster: &MailCluster, context: &Context) -> Result<
     Ok(())
 }
 
-/// Deletes an object if it is there and the cluster's own.
+/// Deletes an object if it exists and the cluster owns it.
 async fn remove<K: Ours>(cluster: &MailCluster, context: &Context, name: &str) -> Result<(), Error> {
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
     let what = format!("{} {name}", K::kind(&()));
@@ -594,7 +597,8 @@ async fn remove<K: Ours>(cluster: &MailCluster, context: &Context, name: &str) -
     Ok(())
 }
 
-/// Asks the mailnodes how they are. Where all was well and is not, they are asked again before that is told: partitions change their leaders.
+/// Queries the mailnodes' status. If a Ready cluster reports an outage, it is queried again for a while, because
+/// partitions may only be changing leaders.
 async fn ask(
     cluster: &MailCluster,
     context: &Context,
@@ -625,16 +629,16 @@ async fn config_map(cluster: &MailCluster, context: &Context) -> Result<Option<C
     maps.get_opt(&name).await.map_err(failed("read ConfigMap", &name))
 }
 
-/// The nodes, and their zones, that the configuration lists which the mailnodes have now.
+/// The nodes and their zones in the mailnodes' current configuration.
 fn kept_nodes(map: Option<&ConfigMap>) -> Option<(Shape, Vec<String>)> {
     let text = map.and_then(|map| map.data.as_ref()?.get(CONFIG_FILE));
-    // One that cannot be read is written anew; the mailnodes know their nodes themselves.
+    // An unreadable configuration is rewritten; the mailnodes know their own node list.
     let config = text.and_then(|text| serde_yaml::from_str::<MailnodeConfig>(text).ok())?;
     Some((objects::shape_of(&config), objects::zones_of(&config)))
 }
 
-/// What was written last and what the mailnodes follow can differ when the ConfigMap was lost: the newer one counts, and of two that
-/// are as new the one that they follow.
+/// The written node list and the one that the mailnodes follow can differ after the ConfigMap was lost. Returns the
+/// newer one, or the mailnodes' if the generations are equal.
 fn newest(kept: (Shape, Vec<String>), told: Option<&ClusterStatus>) -> (Shape, Vec<String>) {
     let count = |nodes: usize| u64::try_from(nodes).unwrap_or(u64::MAX);
     let followed = told.and_then(|told| told.topology.as_ref());
@@ -652,7 +656,7 @@ fn newest(kept: (Shape, Vec<String>), told: Option<&ClusterStatus>) -> (Shape, V
     (shape, nodes.into_iter().map(|node| node.zone.clone()).collect())
 }
 
-/// Tells the mailnodes of their nodes: the file that they have it in follows only after a while.
+/// Sends the node list to the mailnodes, because the mounted file is updated only after a delay.
 async fn tell_nodes(
     cluster: &MailCluster,
     (shape, zones): (&Shape, &[String]),

@@ -1,7 +1,7 @@
-//! The NetworkPolicies of a MailCluster: of its mailnodes, and of the volumes that backups in its namespace are kept on. Pure.
+//! Builds the NetworkPolicies of a MailCluster: for its mailnodes, and for the backup volumes in its namespace. Pure.
 //!
-//! What stands in it is let in and nothing else. Two ways need no rule: the kubelet's probes come from the pod's own node, which
-//! networks let in, and connections that are forwarded through the API server begin inside the pod.
+//! Only the listed traffic is admitted. Two paths need no rule: the kubelet's probes come from the pod's own node,
+//! which network plugins admit, and connections forwarded through the API server originate inside the pod.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +20,11 @@ use quorumail_crds::MailCluster;
 
 use super::objects::{metadata, selector};
 
-/// Which Kubernetes puts on every namespace.
+/// The label with its name that Kubernetes sets on every namespace.
 const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 /// On the pods of migrations: the name of their MailCluster.
 pub(crate) const MIGRATES_TO_LABEL: &str = "quorumail.io/migrates-to";
-/// Ports for everybody: those of mail clients, of other mail servers, and what the public may read.
+/// Ports that are open to all: for mail clients, other mail servers, and the public web endpoints.
 const PUBLIC: [u16; 7] =
     [port::SMTP, port::SUBMISSION, port::SUBMISSIONS, port::IMAP, port::IMAPS, port::WEB, port::HTTPS];
 
@@ -33,8 +33,8 @@ pub fn name_for_volumes(cluster: &MailCluster) -> String {
     format!("{}-backup-volumes", cluster.name_any())
 }
 
-/// That of the pods that serve volumes for backups, where one is asked for: mailnodes of the namespace and the operator use them. Of other
-/// MailClusters as well, since a pod that one policy selects is closed to all whom none lets in.
+/// The policy for the pods that serve backup volumes, if enabled. It admits the operator and all mailnodes of the
+/// namespace, even of other MailClusters, because a selected pod rejects every client that no policy admits.
 pub fn policy_for_volumes(cluster: &MailCluster, operator_namespace: &str) -> Option<NetworkPolicy> {
     cluster.spec.network_policy.as_ref().filter(|asked| asked.enabled)?;
     let named = |name: &str| labels([("app.kubernetes.io/name".to_owned(), name.to_owned())].into());
@@ -51,7 +51,7 @@ pub fn policy_for_volumes(cluster: &MailCluster, operator_namespace: &str) -> Op
     })
 }
 
-/// The NetworkPolicy where one is asked for. `operator_namespace`: where the operator runs.
+/// The mailnodes' NetworkPolicy, if it is enabled. `operator_namespace` is where the operator runs.
 pub fn policy(cluster: &MailCluster, operator_namespace: &str) -> Option<NetworkPolicy> {
     let asked = cluster.spec.network_policy.as_ref().filter(|asked| asked.enabled)?;
     let mut admins = vec![own_pods(cluster), operator(operator_namespace)];
@@ -85,7 +85,7 @@ pub(super) fn own_pods(cluster: &MailCluster) -> NetworkPolicyPeer {
     NetworkPolicyPeer { pod_selector: Some(labels(selector(cluster))), ..NetworkPolicyPeer::default() }
 }
 
-/// As the chart labels it.
+/// The operator's pods, as the chart labels them.
 fn operator(namespace: &str) -> NetworkPolicyPeer {
     let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let pods =

@@ -1,4 +1,4 @@
-//! The Kubernetes objects of a MailCluster. Pure: from the resource to what is applied.
+//! Builds the Kubernetes objects of a MailCluster. Pure.
 
 use std::collections::BTreeMap;
 
@@ -37,10 +37,10 @@ use super::{
 };
 use crate::runtime::run_state::in_words;
 
-/// Replicas of each partition; the mailnodes make fewer where there are fewer nodes.
+/// Replicas of each partition. A cluster with fewer nodes has fewer.
 pub const REPLICAS: u32 = 3;
 
-/// Key of the configuration that is asked for, in its ConfigMap.
+/// The key of the desired configuration in the ConfigMap.
 pub const CONFIG_FILE: &str = "mailnode.yaml";
 /// Where the configuration is mounted.
 pub const CONFIG_DIR: &str = "/etc/quorumail/config";
@@ -51,24 +51,24 @@ pub const PUBLIC_TLS_DIR: &str = "/etc/quorumail/public-tls";
 /// Where the relay's credentials are mounted.
 pub const RELAY_DIR: &str = "/etc/quorumail/relay";
 
-/// What comes from the operator's surroundings rather than from the resource.
+/// The inputs that come from the operator's settings and observations, not from the resource.
 #[derive(Debug, Clone)]
 pub struct Surroundings {
-    /// Image where the resource names none.
+    /// The image to use if the resource names none.
     pub image: String,
-    /// When it is pulled.
+    /// The image pull policy.
     pub pull_policy: String,
     /// Namespace of the operator.
     pub operator_namespace: String,
     /// User name for the relay, from its Secret.
     pub relay_username: Option<String>,
-    /// Its nodes, as far as they have come.
+    /// The node list, at its current step of scaling.
     pub shape: Shape,
-    /// The zone of each, empty where it is not known.
+    /// The zone of each node; empty if it is unknown.
     pub zones: Vec<String>,
-    /// Configurations that pods were made with, by key of the ConfigMap.
+    /// The configurations that existing pods were created with, by key of the ConfigMap.
     pub configs: BTreeMap<String, String>,
-    /// Which pods may be taken away by others.
+    /// Which pods a drain may evict.
     pub drains: Drains,
 }
 
@@ -85,18 +85,18 @@ pub struct Objects {
     pub services: Vec<Service>,
     /// `<mc>`, where there is more than one node.
     pub budget: Option<PodDisruptionBudget>,
-    /// `<mc>` and `<mc>-backup-volumes`, where they are asked for.
+    /// `<mc>` and `<mc>-backup-volumes`, if they are enabled.
     pub networks: [(String, Option<NetworkPolicy>); 2],
     /// `<mc>`.
     pub nodes: StatefulSet,
 }
 
-/// Key of the configuration with this hash: what pods read. Pods of two templates read two of them during an update.
+/// The key of the configuration with this hash, which pods read. During an update, each template has its own.
 pub fn config_file(hash: &str) -> String {
     format!("mailnode-{}.yaml", hash.get(..12).unwrap_or(hash))
 }
 
-/// Builds them.
+/// Builds all objects to apply for a MailCluster.
 pub fn build(cluster: &MailCluster, certificates: &Certificates, surroundings: &Surroundings) -> Objects {
     let relay_username = surroundings.relay_username.as_deref();
     let config = config(cluster, &surroundings.shape, &surroundings.zones, relay_username);
@@ -121,7 +121,7 @@ pub fn build(cluster: &MailCluster, certificates: &Certificates, surroundings: &
     }
 }
 
-/// What selects the pods of a cluster.
+/// The labels that select a cluster's pods.
 pub fn selector(cluster: &MailCluster) -> BTreeMap<String, String> {
     BTreeMap::from([
         ("app.kubernetes.io/name".to_owned(), "mailnode".to_owned()),
@@ -161,7 +161,7 @@ pub fn public_names(cluster: &MailCluster) -> Vec<String> {
     names
 }
 
-/// The names by which pods of this Kubernetes reach the Service.
+/// The Service's DNS names within Kubernetes.
 pub fn service_names(cluster: &MailCluster) -> [String; 2] {
     let service = service_host(cluster);
     [service.clone(), format!("{service}.cluster.local")]
@@ -184,7 +184,7 @@ pub fn zones_of(config: &MailnodeConfig) -> Vec<String> {
     config.peers.iter().map(|peer| peer.zone.clone()).collect()
 }
 
-/// The nodes as the mailnodes are to be told of them.
+/// The node list for the mailnodes' admin API.
 pub fn topology(cluster: &MailCluster, shape: &Shape, zones: &[String]) -> Topology {
     let of = |port| addresses(cluster, shape.running, port).into_iter();
     shape.topology(of(port::PEER).zip(of(port::ADMIN)), zones)
@@ -275,8 +275,8 @@ pub fn config(
     }
 }
 
-/// Waits that contradict each other, which the mailnodes would refuse: CEL knows no days, so it is checked here. What is not given is as
-/// the mailnodes have it.
+/// The condition for inconsistent retry delays, which the mailnodes would refuse. CEL cannot parse days, so they are
+/// checked here. Omitted values are the mailnodes' defaults.
 pub fn invalid_retry(cluster: &MailCluster) -> Option<Observed> {
     let retry = cluster.spec.smtp.retry.as_ref()?;
     let unless_given = quorumail_config::Retry::default();
@@ -296,8 +296,8 @@ pub fn invalid_retry(cluster: &MailCluster) -> Option<Observed> {
     })
 }
 
-/// A configuration with the list of nodes of another one. All else stays as it is: it may be of another version, which knows other
-/// fields. None when it cannot be read.
+/// Replaces the node list in a configuration, and keeps all other fields, which may be those of another version. `None`
+/// if it cannot be parsed.
 fn with_nodes(text: &str, nodes: &serde_yaml::Value) -> Option<String> {
     let mut config: serde_yaml::Mapping = serde_yaml::from_str(text).ok()?;
     for field in ["peers", "founders", "generation"] {
@@ -306,7 +306,7 @@ fn with_nodes(text: &str, nodes: &serde_yaml::Value) -> Option<String> {
     serde_yaml::to_string(&config).ok()
 }
 
-/// The configuration that is asked for, and those that pods still read, with the list of nodes of today.
+/// The desired configuration, and those that pods still read, each with the current node list.
 fn config_map(cluster: &MailCluster, config: &MailnodeConfig, kept: &BTreeMap<String, String>) -> ConfigMap {
     let nodes = serde_yaml::to_value(config).expect("a configuration holds only what YAML can say");
     let today = |text: &String| with_nodes(text, &nodes).unwrap_or_else(|| text.clone());
@@ -350,8 +350,8 @@ fn service_account(cluster: &MailCluster) -> ServiceAccount {
     }
 }
 
-/// Gives every node a name that its peers find it by, before it is ready: it becomes ready only with them. The chart's
-/// ServiceMonitor finds their metrics by the port `http`, which no other Service of the cluster may have.
+/// The headless Service. It gives each node a DNS name before it is ready, because it needs its peers to become ready.
+/// The chart's ServiceMonitor finds the metrics by the port `http`, which no other Service of the cluster may have.
 fn nodes_service(cluster: &MailCluster) -> Service {
     Service {
         metadata: metadata(cluster, &Names::new(&cluster.name_any()).nodes),

@@ -43,7 +43,7 @@ fn objects(spec: &str) -> Objects {
 /// All that is applied for a MailCluster, as `kubectl` would take it.
 fn manifest(spec: &str) -> String {
     let Objects { mut secrets, config, account, services, budget, networks, nodes } = objects(spec);
-    // Keys and certificates are others each time.
+    // Keys and certificates differ in each run.
     for data in secrets.iter_mut().filter_map(|secret| secret.data.as_mut()) {
         data.values_mut().for_each(|bytes| bytes.0.clear());
     }
@@ -55,7 +55,7 @@ fn manifest(spec: &str) -> String {
     documents.map(|document| serde_yaml::to_string(document).unwrap()).collect::<Vec<_>>().join("---\n")
 }
 
-/// All that has a say in what is applied.
+/// A spec with every field that affects the applied objects.
 const EVERYTHING: &str = "{
     nodes: 5, partitions: 32, hostname: mail.example.org, image: 'registry.example.org/mailnode:2',
     imagePullSecrets: [{name: registry}],
@@ -79,7 +79,7 @@ const EVERYTHING: &str = "{
     deletedMail: {keep: 30d},
 }";
 
-/// Whoever changes what is applied sees it in `snapshots/`: CONTRIBUTING.md says how to accept it.
+/// Any change of the applied objects shows in `snapshots/`. CONTRIBUTING.md says how to accept it.
 #[test]
 fn what_is_applied_changes_only_on_purpose() {
     let issuer = "{hostname: mail.example.org, tls: {issuerRef: {name: public, kind: ClusterIssuer}}}";
@@ -350,7 +350,7 @@ fn waits_that_contradict_each_other_are_found_before_the_mailnodes_refuse_them()
             && invalid("{initial: 0s}")
             && invalid("{initial: 6d, giveUpAfter: 5d}")
     );
-    // What is not given is 1m, 1h and 5d.
+    // The defaults are 1m, 1h and 5d.
     assert!(invalid("{max: 30s}") && invalid("{initial: 2h}") && invalid("{giveUpAfter: 30m}"));
     assert!(!invalid("{initial: 30s, max: 30s}") && !invalid("{max: 30m, giveUpAfter: 30m}"));
     let told = invalid_retry(&cluster("{smtp: {retry: {max: 30s}}}")).unwrap().message;

@@ -36,26 +36,26 @@ use super::{
     zones::ZONE_LABEL,
 };
 
-/// Annotation of pods with a hash of the configuration: a changed configuration replaces them. It also names the file that they
-/// read, so that a pod goes back to the configuration of its template.
+/// The pod annotation with a hash of the configuration, so that a change replaces the pods. It also names the file that
+/// they read, so that a rolled-back pod gets the configuration of its template.
 pub const CONFIG_HASH: &str = "quorumail.io/config-hash";
 /// User and group of the mailnode; also the group of its volumes.
 pub(crate) const USER: i64 = 10_001;
 /// A mailnode hands over its leaderships and ends its sessions within 25 s; the rest is for a slow disk.
 const TERMINATION_SECONDS: i64 = 60;
-/// For how long a pod that is to end serves on: connections are sent to it until every Kubernetes node has heard that it ends.
-/// Servers that do not know this way of waiting (before Kubernetes 1.30) leave it out.
+/// How long a terminating pod keeps serving, because it receives connections until every Kubernetes node has learned of
+/// the termination. API servers before Kubernetes 1.30 drop this kind of hook.
 const LINGER_SECONDS: i64 = 3;
 /// Secrets are readable for the group only.
 pub(crate) const SECRET_MODE: i32 = 0o440;
 
-/// What of the configuration a mailnode reads only when it starts: all but the list of nodes.
+/// Hashes the settings that a mailnode reads only at startup: all but the node list.
 pub fn hash(config: &MailnodeConfig) -> String {
     let fixed = MailnodeConfig { peers: Vec::new(), founders: Vec::new(), generation: 0, ..config.clone() };
     blake3::hash(fixed.to_yaml().as_bytes()).to_hex().to_string()
 }
 
-/// Builds it.
+/// Builds the mailnodes' StatefulSet.
 pub fn stateful_set(
     cluster: &MailCluster,
     config: &MailnodeConfig,
@@ -70,7 +70,7 @@ pub fn stateful_set(
             service_name: Some(names.nodes),
             // All at once: a node becomes ready only when a majority of them is there.
             pod_management_policy: Some("Parallel".to_owned()),
-            // The operator takes pods away itself, by what the mailnodes say of their replicas.
+            // The operator replaces pods itself, based on the mailnodes' replication status.
             update_strategy: Some(StatefulSetUpdateStrategy {
                 type_: Some("OnDelete".to_owned()),
                 rolling_update: None,
@@ -146,7 +146,7 @@ fn pod(cluster: &MailCluster, config: &str, surroundings: &Surroundings) -> PodS
     }
 }
 
-/// With what Kubernetes pulls the image.
+/// The Secrets for pulling the mailnode's image.
 pub fn image_pull_secrets(cluster: &MailCluster) -> Option<Vec<LocalObjectReference>> {
     let secrets = &cluster.spec.image_pull_secrets;
     let named = secrets.iter().map(|secret| LocalObjectReference { name: secret.name.clone() });
@@ -157,8 +157,8 @@ fn pods(cluster: &MailCluster) -> Option<LabelSelector> {
     Some(LabelSelector { match_labels: Some(selector(cluster)), ..LabelSelector::default() })
 }
 
-/// Where each pod is best placed: on a Kubernetes node without another one, and then in a zone with few. Not by constraints on how they
-/// are spread: Kubernetes weighs none of them on a node that lacks the label of one, as that of the zone.
+/// Prefers a Kubernetes node without another mailnode, and then a zone with few. Topology spread constraints would not
+/// do: Kubernetes ignores all of them on a node that lacks the label of one, such as the zone.
 fn apart(cluster: &MailCluster) -> Affinity {
     let from = |(key, weight): (&str, i32)| WeightedPodAffinityTerm {
         weight,
@@ -178,7 +178,7 @@ fn apart(cluster: &MailCluster) -> Affinity {
     }
 }
 
-/// Over what pods must be spread: one that cannot be placed so waits.
+/// The mandatory spread of `spec.scheduling.spread`. A pod that cannot satisfy it stays pending.
 fn spread(cluster: &MailCluster) -> Option<TopologySpreadConstraint> {
     Some(TopologySpreadConstraint {
         max_skew: 1,
@@ -237,7 +237,7 @@ fn container(cluster: &MailCluster, config: &str, surroundings: &Surroundings) -
                 .collect(),
         ),
         resources: Some(resources(cluster)),
-        // A node that replays its journal is alive from the first second; it has two minutes to say so.
+        // A node counts as alive even while it replays its journal. It has two minutes to respond.
         startup_probe: Some(probe("/livez", 2, 60)),
         liveness_probe: Some(probe("/livez", 10, 6)),
         readiness_probe: Some(probe("/readyz", 2, 2)),

@@ -1,5 +1,5 @@
-//! Carries out what [`update`](super::update) and [`apart`](super::anti_affinity) decide: applies the StatefulSet, hands leads over, takes pods
-//! away, puts the template before back.
+//! Carries out what [`update`](super::update) and [`apart`](super::anti_affinity) decide: applies the StatefulSet,
+//! transfers leadership, removes pods, and rolls the template back.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,28 +40,28 @@ use super::{
 };
 use crate::runtime::{clients::Connection, context::Context};
 
-/// How long after its time a pod of the time before is waited for.
+/// How long after its deletion time a pod of the previous StatefulSet is waited for.
 const OVERDUE: Duration = Duration::from_secs(5);
-/// How long a mailnode may take to hand its leads over before its pod is taken away.
-const HAND_OVER: Duration = Duration::from_secs(20);
-/// How often, and after which time each, the mailnodes are asked whether the new leaders have all their replicas.
+/// How long a mailnode may take to transfer its leadership before its pod is removed.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(20);
+/// The number and interval of the checks that the new leaders have all their replicas.
 const CHECKS: u32 = 10;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How often, and after which time each, a StatefulSet that is deleted is looked for.
+/// The number and interval of the checks that a deleted StatefulSet is gone.
 const GONE_CHECKS: u32 = 100;
 const GONE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The StatefulSet as it is, with the notes of the update.
+/// The current StatefulSet, with the persistent state of its update.
 #[derive(Debug, Default)]
 pub struct Rollout {
-    /// As the API server has it.
+    /// The StatefulSet in the API server, if it exists.
     pub existing: Option<StatefulSet>,
-    /// As they are to be kept.
+    /// The update state to store on it.
     pub notes: Notes,
 }
 
-/// Why the StatefulSet is not made yet: pods of one before it, which was deleted, are about to end. One that is made meanwhile finds
-/// their names taken, and Kubernetes tries again after minutes only. A pod that is overdue is not waited for, since its node may be lost.
+/// Delays creating the StatefulSet while pods of a deleted one are terminating. It would find their names taken, and
+/// Kubernetes would retry only minutes later. An overdue pod is not waited for, since its node may be lost.
 pub fn waits_for(pods: &[Pod], now: Timestamp) -> Option<Observed> {
     let ends = |pod: &&Pod| {
         let owned = pod.owner_references().iter().any(|owner| owner.controller == Some(true));
@@ -75,7 +75,7 @@ pub fn waits_for(pods: &[Pod], now: Timestamp) -> Option<Observed> {
 }
 
 impl Rollout {
-    /// Reads it.
+    /// Reads a cluster's StatefulSet and its update state.
     pub async fn read(cluster: &MailCluster, context: &Context) -> Result<Self, Error> {
         let name = Names::new(&cluster.name_any()).main;
         let existing =
@@ -84,14 +84,13 @@ impl Rollout {
         Ok(Self { existing, notes })
     }
 
-    /// Whether the StatefulSet is there, and made for this very MailCluster: not for one of its name that was deleted.
+    /// Whether the StatefulSet exists and belongs to this MailCluster, rather than to a deleted one of the same name.
     pub fn is_founded(&self, cluster: &MailCluster) -> bool {
         let mut owners = self.existing.iter().flat_map(|set| set.owner_references());
         owners.any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
     }
 
-    /// Of the configurations that are kept, those that a pod may still read: those of pods that there are and of the template
-    /// to go back to.
+    /// The stored configurations that a pod may still read: those of the existing pods, and of the rollback template.
     pub fn configs(&self, map: Option<&ConfigMap>, pods: &[Pod]) -> BTreeMap<String, String> {
         let of_pods = pods.iter().filter_map(|pod| pod.annotations().get(CONFIG_HASH).cloned());
         let stable = self.notes.stable.as_ref().map(|stable| stable.config.clone());
@@ -100,7 +99,7 @@ impl Rollout {
         data.into_iter().filter(|(file, _)| files.contains(file)).collect()
     }
 
-    /// Applies the StatefulSet: with the template that is asked for, or the one before when that one was taken back.
+    /// Applies the StatefulSet with the desired template, or with the previous one if the update was rolled back.
     pub async fn apply(
         &mut self,
         cluster: &MailCluster,
@@ -108,7 +107,7 @@ impl Rollout {
         wanted: &StatefulSet,
     ) -> Result<StatefulSet, Error> {
         if self.existing.as_ref().is_some_and(|set| set.metadata.deletion_timestamp.is_some()) {
-            self.wait_for_the_end(cluster, context).await?;
+            self.wait_until_deleted(cluster, context).await?;
         }
         let generation = cluster.metadata.generation.unwrap_or_default();
         let before = if self.notes.has_failed(&template_hash(wanted), generation) {
@@ -131,15 +130,15 @@ impl Rollout {
         applied.map_err(failed("apply", format!("StatefulSet {name}")))
     }
 
-    /// Whether volumes of new nodes would be smaller than asked. Not while an update is taken back: the template in place is then not
-    /// the one that is asked for.
+    /// Whether the volumes of new nodes would be smaller than desired. False during a rollback, when the current
+    /// template is not the desired one.
     pub fn outgrown(&self, wanted: &StatefulSet) -> bool {
         self.notes.failed.is_none()
             && self.existing.as_ref().is_some_and(|existing| volumes::is_outgrown(existing, wanted))
     }
 
-    /// Makes the StatefulSet anew, for what of it cannot be changed. Its pods and claims stay as they are: they are left without an
-    /// owner, and the new one takes them over.
+    /// Recreates the StatefulSet to change its immutable fields. Its pods and claims are orphaned, and the new one
+    /// adopts them.
     pub async fn make_anew(
         &mut self,
         cluster: &MailCluster,
@@ -156,12 +155,12 @@ impl Rollout {
         tracing::info!(cluster = cluster.name_any(), "recreating the StatefulSet and keeping its pods");
         let deleted = sets(cluster, context).delete(&name, &params).await;
         deleted.map_err(failed("delete", format!("StatefulSet {name}")))?;
-        self.wait_for_the_end(cluster, context).await?;
+        self.wait_until_deleted(cluster, context).await?;
         self.apply(cluster, context, wanted).await
     }
 
     /// Waits until the StatefulSet that is being deleted is gone.
-    async fn wait_for_the_end(&mut self, cluster: &MailCluster, context: &Context) -> Result<(), Error> {
+    async fn wait_until_deleted(&mut self, cluster: &MailCluster, context: &Context) -> Result<(), Error> {
         let name = cluster.name_any();
         let uid = self.existing.as_ref().and_then(StatefulSet::uid);
         for _ in 0..GONE_CHECKS {
@@ -176,7 +175,7 @@ impl Rollout {
         Err(Error::NotGone(format!("StatefulSet {name}")))
     }
 
-    /// The template to go back to, as it was written; as the StatefulSet has it now when its revision is gone.
+    /// The template to roll back to, as it was written; the StatefulSet's current one if its revision is gone.
     async fn template_before(
         &self,
         cluster: &MailCluster,
@@ -190,17 +189,17 @@ impl Rollout {
         Ok(existing.and_then(|template| serde_json::to_value(template).ok()))
     }
 
-    /// Takes the next step of an update, and tells which one it was.
+    /// Takes the next step of an update, and returns it.
     pub async fn step(
         &mut self,
         cluster: &MailCluster,
         context: &Context,
         (applied, wanted): (&StatefulSet, &StatefulSet),
         (pods, silent): (&[Pod], &BTreeSet<String>),
-        (client, told): (Option<&Connection>, Result<&ClusterStatus, &String>),
+        (client, reported): (Option<&Connection>, Result<&ClusterStatus, &String>),
     ) -> Result<Step, Error> {
         let now = Timestamp::now();
-        let seen = seen(cluster, applied, (pods, silent), told, now);
+        let seen = seen(cluster, applied, (pods, silent), reported, now);
         let noted = update::noted(&seen, &self.notes, now);
         if noted != self.notes {
             self.notes = noted;
@@ -254,24 +253,24 @@ impl Rollout {
             Step::Replace { ordinal, hand_over } => {
                 let (ordinal, hand_over) = (*ordinal, *hand_over);
                 let mut taken =
-                    if hand_over { would_go(cluster, context, pods, ordinal).await? } else { Taken::Gone };
-                if taken == Taken::Gone {
+                    if hand_over { can_evict(cluster, context, pods, ordinal).await? } else { Removal::Gone };
+                if taken == Removal::Gone {
                     if hand_over
                         && applied.spec.as_ref().and_then(|spec| spec.replicas) != Some(1)
-                        && let Some(why) = hand_over_leads(cluster, client, ordinal).await
+                        && let Some(why) = transfer_leadership(cluster, client, ordinal).await
                     {
                         return Ok(update::paused(why));
                     }
                     self.notes.replacing = Some(Replacing { ordinal, since: Timestamp::now().as_second() });
                     self.apply(cluster, context, wanted).await?;
-                    taken = take_away(cluster, context, pods, ordinal, hand_over).await?;
+                    taken = remove_pod(cluster, context, pods, ordinal, hand_over).await?;
                 }
                 let why = match taken {
-                    Taken::Gone => return Ok(step),
-                    Taken::NotNow => {
+                    Removal::Gone => return Ok(step),
+                    Removal::NotNow => {
                         "the PodDisruptionBudget allows no eviction: another pod is being drained".to_owned()
                     }
-                    Taken::Refused(why) => {
+                    Removal::Refused(why) => {
                         format!("Kubernetes refuses to evict pod {}-{ordinal}: {why}", cluster.name_any())
                     }
                 };
@@ -281,21 +280,21 @@ impl Rollout {
         Ok(step)
     }
 
-    /// While no update is under way: notes where mailnodes are as long as no Kubernetes node has most replicas of a group; when one has,
-    /// takes a mailnode away that can go to another node. Answers that step.
+    /// Call it while no update is running. Records the placement as long as no Kubernetes node holds a majority of a
+    /// group. Once one does, evicts a mailnode that can move to another node, and returns that step.
     pub async fn keep_apart(
         &mut self,
         cluster: &MailCluster,
         context: &Context,
         wanted: &StatefulSet,
         (pods, now, claims): (&[Pod], &Places, Claims),
-        (client, told): (Option<&Connection>, &ClusterStatus),
+        (client, reported): (Option<&Connection>, &ClusterStatus),
     ) -> Result<Option<Step>, Error> {
-        let lacks = Replication::of(told, &status::groups(told)).lacks(&cluster.name_any());
-        if lacks.is_some() || now.len() != told.nodes.len() {
+        let lacks = Replication::of(reported, &status::groups(reported)).lacks(&cluster.name_any());
+        if lacks.is_some() || now.len() != reported.nodes.len() {
             return Ok(None);
         }
-        let Some(crowd) = anti_affinity::crowd(told, now) else {
+        let Some(crowd) = anti_affinity::crowd(reported, now) else {
             let known = now.len() > 1 && now.keys().all(|number| claims.contains_key(number));
             let found = Apart { places: now.clone(), claims, ..Apart::default() };
             if known && found != self.notes.apart {
@@ -309,10 +308,10 @@ impl Rollout {
         if !hosts::take_pods(nodes.as_ref(), &free, &cluster.spec.scheduling.tolerations).await {
             return Ok(None);
         }
-        if would_go(cluster, context, pods, number).await.ok() != Some(Taken::Gone) {
+        if can_evict(cluster, context, pods, number).await.ok() != Some(Removal::Gone) {
             return Ok(None);
         }
-        if let Some(why) = hand_over_leads(cluster, client, number).await {
+        if let Some(why) = transfer_leadership(cluster, client, number).await {
             tracing::debug!(
                 cluster = cluster.name_any(),
                 number,
@@ -321,16 +320,16 @@ impl Rollout {
             );
             return Ok(None);
         }
-        // Nothing waits for it: whatever keeps the pod is told in the log, and people learn from the condition what to do.
-        let taken = take_away(cluster, context, pods, number, true).await;
-        let taken = taken.unwrap_or_else(|error| Taken::Refused(error.to_string()));
-        if taken == Taken::NotNow {
+        // Nothing depends on this eviction: a failure is logged, and the condition tells the administrator what to do.
+        let taken = remove_pod(cluster, context, pods, number, true).await;
+        let taken = taken.unwrap_or_else(|error| Removal::Refused(error.to_string()));
+        if taken == Removal::NotNow {
             return Ok(None);
         }
-        // One that is refused is not asked for again either, for its leads would move each time.
+        // A refused eviction is not retried either, because each attempt would move leadership.
         self.notes.apart.moved.insert(number);
         self.apply(cluster, context, wanted).await?;
-        if let Taken::Refused(why) = taken {
+        if let Removal::Refused(why) = taken {
             tracing::warn!(
                 cluster = cluster.name_any(),
                 number,
@@ -351,7 +350,8 @@ fn strategy(set: Option<&StatefulSet>) -> Option<&str> {
     set?.spec.as_ref()?.update_strategy.as_ref()?.type_.as_deref()
 }
 
-/// A StatefulSet of an older operator has settings of rolling updates, which the API server refuses beside another strategy.
+/// A StatefulSet of an older operator has settings of rolling updates, which the API server refuses beside another
+/// strategy.
 async fn leave_rolling_updates(cluster: &MailCluster, context: &Context) -> Result<(), Error> {
     let name = cluster.name_any();
     let body = serde_json::json!({"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}});
@@ -360,14 +360,14 @@ async fn leave_rolling_updates(cluster: &MailCluster, context: &Context) -> Resu
     patched.map(drop).map_err(failed("patch", format!("StatefulSet {name}")))
 }
 
-/// Names a template; the same for the same one.
+/// A deterministic hash of the pod template.
 pub fn template_hash(set: &StatefulSet) -> String {
     let template = set.spec.as_ref().map(|spec| &spec.template);
     let text = serde_json::to_vec(&template).expect("a template is what JSON can say");
     blake3::hash(&text).to_hex().to_string()
 }
 
-/// The object that is applied.
+/// The StatefulSet to apply, with its update state and an optional rollback template.
 fn with(set: &StatefulSet, notes: &Notes, template: Option<serde_json::Value>) -> serde_json::Value {
     let mut set = set.clone();
     set.annotations_mut().insert(NOTES.to_owned(), notes.to_text());
@@ -396,7 +396,7 @@ async fn template_of(
 fn template_in(mut data: serde_json::Value) -> Option<serde_json::Value> {
     let template = data.get_mut("spec")?.get_mut("template")?.take();
     let mut template = template.as_object()?.clone();
-    // What makes the revision a patch is no part of the template.
+    // The patch directive is not part of the template.
     template.remove("$patch");
     let template = serde_json::Value::Object(template);
     serde_json::from_value::<PodTemplateSpec>(template.clone()).is_ok().then_some(template)
@@ -406,7 +406,7 @@ fn seen(
     cluster: &MailCluster,
     applied: &StatefulSet,
     (pods, silent): (&[Pod], &BTreeSet<String>),
-    told: Result<&ClusterStatus, &String>,
+    reported: Result<&ClusterStatus, &String>,
     now: Timestamp,
 ) -> ObservedRollout {
     let status = applied.status.clone().unwrap_or_default();
@@ -417,7 +417,9 @@ fn seen(
         nodes: u64::try_from(replicas).unwrap_or_default(),
         revision: status.update_revision.filter(|revision| observed && !revision.is_empty()),
         pods: pods.iter().filter_map(|pod| PodSeen::of(pod, silent, now)).collect(),
-        replication: told.map(|told| Replication::of(told, &status::groups(told))).map_err(Clone::clone),
+        replication: reported
+            .map(|reported| Replication::of(reported, &status::groups(reported)))
+            .map_err(Clone::clone),
         deadline: deadline(cluster.spec.update.as_ref()),
     }
 }
@@ -436,12 +438,17 @@ fn stable(applied: &StatefulSet, seen: &ObservedRollout) -> Stable {
     }
 }
 
-/// Moves the leads of a mailnode away and waits until the new leaders have all their replicas; answers what keeps it.
-async fn hand_over_leads(cluster: &MailCluster, client: Option<&Connection>, ordinal: u64) -> Option<String> {
+/// Transfers a mailnode's leadership, and waits until the new leaders have all their replicas. Returns what still
+/// blocks its removal.
+async fn transfer_leadership(
+    cluster: &MailCluster,
+    client: Option<&Connection>,
+    ordinal: u64,
+) -> Option<String> {
     let name = format!("{}-{ordinal}", cluster.name_any());
     let Some(client) = client else { return Some("no mailnode is reachable".to_owned()) };
     let node = usize::try_from(ordinal).unwrap_or(usize::MAX);
-    match client.admin.hand_over(node, HAND_OVER).await {
+    match client.admin.hand_over(node, HAND_OVER_TIMEOUT).await {
         Ok(0) => {}
         Ok(left) => return Some(format!("mailnode {name} still leads {left} groups")),
         Err(error) => return Some(format!("mailnode {name} failed to transfer leadership: {error}")),
@@ -449,36 +456,36 @@ async fn hand_over_leads(cluster: &MailCluster, client: Option<&Connection>, ord
     let mut lacks = None;
     for _ in 0..CHECKS {
         lacks = match client.admin.cluster_status().await {
-            Ok(told) => Replication::of(&told, &status::groups(&told)).lacks(&cluster.name_any()),
+            Ok(reported) => Replication::of(&reported, &status::groups(&reported)).lacks(&cluster.name_any()),
             Err(error) => Some(error.to_string()),
         };
-        // Nothing is lacking: nothing keeps the pod.
+        // No replica is missing, so the pod may be removed.
         lacks.as_ref()?;
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     lacks
 }
 
-/// What came of taking a pod away.
+/// The result of removing a pod.
 #[derive(Debug, PartialEq, Eq)]
-enum Taken {
-    /// It goes, or was gone already.
+enum Removal {
+    /// It is terminating, or was already gone.
     Gone,
-    /// The PodDisruptionBudget lets no pod go for now.
+    /// The PodDisruptionBudget allows no eviction for now.
     NotNow,
-    /// Kubernetes does not let it go, in its words.
+    /// Kubernetes refuses the eviction, with this message.
     Refused(String),
 }
 
-impl Taken {
-    /// From the answer of the API server.
+impl Removal {
+    /// Classifies the API server's response.
     fn of(answer: Result<(), kube::Error>) -> Result<Self, kube::Error> {
         match answer {
             Ok(()) => Ok(Self::Gone),
-            // Gone already, or another one by now.
+            // It is already gone, or another pod has its name.
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(Self::Gone),
             Err(kube::Error::Api(status)) if status.code == 429 => Ok(Self::NotNow),
-            // As for each pod that somebody else's PodDisruptionBudget covers as well.
+            // The response for a pod that a second PodDisruptionBudget also covers.
             Err(kube::Error::Api(status)) if status.code == 500 => {
                 Ok(Self::Refused(update::shortened(&status.message)))
             }
@@ -487,18 +494,18 @@ impl Taken {
     }
 }
 
-/// Whether Kubernetes would let a pod go that serves. Asked before its leads move: it may say no for as long as nobody changes a
-/// PodDisruptionBudget, and they must not move each time.
-async fn would_go(
+/// Whether Kubernetes would evict a serving pod. This precedes the leadership transfer: a refusal may last until a
+/// PodDisruptionBudget is changed, and leadership must not move on each attempt.
+async fn can_evict(
     cluster: &MailCluster,
     context: &Context,
     pods: &[Pod],
     ordinal: u64,
-) -> Result<Taken, Error> {
+) -> Result<Removal, Error> {
     let name = format!("{}-{ordinal}", cluster.name_any());
-    let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) else { return Ok(Taken::Gone) };
+    let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) else { return Ok(Removal::Gone) };
     let answer = evict(&pods_of(cluster, context), pod, true).await;
-    Taken::of(answer).map_err(failed("remove Pod", name))
+    Removal::of(answer).map_err(failed("remove Pod", name))
 }
 
 /// Deletes a pod that serves no mail.
@@ -508,20 +515,20 @@ pub(super) async fn restart(
     pods: &[Pod],
     ordinal: u64,
 ) -> Result<(), Error> {
-    take_away(cluster, context, pods, ordinal, false).await.map(drop)
+    remove_pod(cluster, context, pods, ordinal, false).await.map(drop)
 }
 
-/// Takes a pod away: exactly the one that was looked at. One that serves is evicted, so that the PodDisruptionBudget counts it
-/// together with those that somebody drains.
-async fn take_away(
+/// Removes exactly the observed pod. A serving pod is evicted, so that the PodDisruptionBudget counts it together with
+/// drained ones.
+async fn remove_pod(
     cluster: &MailCluster,
     context: &Context,
     pods: &[Pod],
     ordinal: u64,
     serves: bool,
-) -> Result<Taken, Error> {
+) -> Result<Removal, Error> {
     let name = format!("{}-{ordinal}", cluster.name_any());
-    let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) else { return Ok(Taken::Gone) };
+    let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) else { return Ok(Removal::Gone) };
     let api = pods_of(cluster, context);
     tracing::info!(cluster = cluster.name_any(), pod = name, "replacing a pod");
     let gone = if serves {
@@ -531,22 +538,23 @@ async fn take_away(
         let params = DeleteParams { preconditions: Some(exactly), ..DeleteParams::default() };
         api.delete(&name, &params).await.map(drop)
     };
-    Taken::of(gone).map_err(failed("remove Pod", name))
+    Removal::of(gone).map_err(failed("remove Pod", name))
 }
 
 fn pods_of(cluster: &MailCluster, context: &Context) -> Api<Pod> {
     Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default())
 }
 
-/// Evicts a pod; with `dry_run` it is only asked whether that is possible.
+/// Evicts a pod or, with `dry_run`, only checks that it could be.
 async fn evict(api: &Api<Pod>, pod: &Pod, dry_run: bool) -> Result<(), kube::Error> {
     let params = PostParams { dry_run, ..PostParams::default() };
-    // Not with `Api::evict`: the API server does not know the name that it gives the options, and would evict whichever pod has the name.
+    // Not `Api::evict`: the API server does not recognize its field name for the options, and would evict any pod with
+    // this name.
     let answer = api.create_subresource("eviction", &pod.name_any(), &params, &eviction(pod)).await;
     answer.map(|_: Status| ())
 }
 
-/// Of exactly this pod, and of no other one that has its name by now.
+/// An eviction of exactly this pod, and not of a later one with the same name.
 fn eviction(pod: &Pod) -> Eviction {
     let exactly = meta::Preconditions { uid: pod.uid(), resource_version: None };
     Eviction {
@@ -568,13 +576,13 @@ mod tests {
         let owner = "ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: mc, uid: s-1, controller: true}]";
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
         let now = at("2026-11-27T17:00:04Z");
-        let told = |pod: Pod, now| waits_for(&[pod], now).map(|observed| observed.message);
-        assert!(told(pod(owner), now).unwrap().contains("mc-1"), "Kubernetes is about to take it away");
+        let reported = |pod: Pod, now| waits_for(&[pod], now).map(|observed| observed.message);
+        assert!(reported(pod(owner), now).unwrap().contains("mc-1"), "Kubernetes is about to take it away");
         let ending = format!("{owner}, deletionTimestamp: '2026-11-27T17:00:00Z'");
-        assert!(told(pod(&ending), now).is_some());
-        assert_eq!(told(pod(&ending), at("2026-11-27T17:00:05Z")), None, "its node may be lost");
+        assert!(reported(pod(&ending), now).is_some());
+        assert_eq!(reported(pod(&ending), at("2026-11-27T17:00:05Z")), None, "its node may be lost");
         assert_eq!(
-            told(pod("labels: {}"), now),
+            reported(pod("labels: {}"), now),
             None,
             "one that was left for a new StatefulSet to take over"
         );
@@ -586,13 +594,13 @@ mod tests {
         let answer = |code: u16| {
             let status =
                 kube::core::Status::failure("more than one PodDisruptionBudget", "Some").with_code(code);
-            Taken::of(Err(kube::Error::Api(Box::new(status))))
+            Removal::of(Err(kube::Error::Api(Box::new(status))))
         };
         for (code, taken) in [
-            (404, Taken::Gone),
-            (409, Taken::Gone),
-            (429, Taken::NotNow),
-            (500, Taken::Refused("more than one PodDisruptionBudget".to_owned())),
+            (404, Removal::Gone),
+            (409, Removal::Gone),
+            (429, Removal::NotNow),
+            (500, Removal::Refused("more than one PodDisruptionBudget".to_owned())),
         ] {
             assert_eq!(answer(code).unwrap(), taken, "{code}");
         }

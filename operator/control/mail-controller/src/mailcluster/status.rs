@@ -1,7 +1,7 @@
-//! From what was observed of a MailCluster to its status. Pure.
+//! Computes the status of a MailCluster. Pure.
 //!
-//! Nothing is Ready because pods run: a majority of the mailnodes must answer, and the directory and every partition
-//! must have a leader, as told by the mailnodes themselves.
+//! Running pods do not make it Ready: a majority of the mailnodes must respond, and report a leader for the directory
+//! and every partition.
 
 use std::collections::BTreeMap;
 
@@ -30,10 +30,10 @@ use super::{
 };
 use crate::runtime::observations::block_lists::asked;
 
-/// What was observed.
+/// The observations of one reconciliation.
 #[derive(Debug, Default)]
 pub struct Observation {
-    /// What a mailnode told of the cluster, or why none could be asked.
+    /// The cluster status that a mailnode reported, or why none could be reached.
     pub told: Option<Result<ClusterStatus, String>>,
     /// The pods of the cluster.
     pub pods: Vec<Pod>,
@@ -41,35 +41,37 @@ pub struct Observation {
     pub nodes: Option<StatefulSet>,
     /// The Service after it was applied.
     pub service: Option<Service>,
-    /// The nodes that it has and is to have.
+    /// The current and the desired nodes.
     pub shape: Option<Shape>,
-    /// Pods that are not ready, where it is known why: that, and what to do.
+    /// The cause and the remedy for each unready pod, if they are known.
     pub unready: BTreeMap<String, String>,
     /// The step of an update that was taken.
     pub step: Option<Step>,
-    /// Why the update that is asked for was taken back.
+    /// Why the requested update was rolled back.
     pub failed_update: Option<String>,
     /// The volumes, and what keeps them from growing.
     pub volumes: Volumes,
-    /// What block lists say, where the cluster names some.
+    /// The condition from the block lists, if the cluster names any.
     pub block_listed: Option<Observed>,
     /// Whether the filters that the operator runs are ready, if there are any.
     pub filters: Option<Observed>,
-    /// What cert-manager says of the certificate, where it is asked for one.
+    /// The state of the cert-manager certificate, if one is requested.
     pub certificate: Option<Observed>,
-    /// Whether a Kubernetes node has most replicas of a partition, where there are several mailnodes; none where it cannot be told now.
+    /// Whether a Kubernetes node holds a majority of a partition's replicas. `None` for a single mailnode, or while
+    /// that is unknown.
     pub apart: Option<Observed>,
-    /// What keeps the cluster from being founded; a condition of type Ready.
+    /// Why the cluster cannot be created, as a Ready condition.
     pub problem: Option<Observed>,
-    /// What keeps a cluster that is there from being as asked, as what the API server refused; a condition of type Ready.
+    /// Why an existing cluster cannot reach its desired state, such as a refusal by the API server, as a Ready
+    /// condition.
     pub held_up: Option<Observed>,
-    /// Why the PodDisruptionBudget is not as it should be.
+    /// Why the PodDisruptionBudget could not be applied.
     pub unguarded: Option<Observed>,
 }
 
 impl Observation {
-    /// With what keeps the spec from being brought about, a condition of type Ready. `is_founded`: its mailnodes go on as they are. Until
-    /// then whoever answers is of a cluster before it.
+    /// `wrong` is a Ready condition that says why the spec cannot be applied. If the cluster `is_founded`, its
+    /// mailnodes keep running unchanged. Before that, any mailnode that responds belongs to an earlier cluster.
     pub fn new(wrong: Option<Observed>, is_founded: bool) -> Self {
         let (problem, held_up) = if is_founded { (None, wrong) } else { (wrong, None) };
         Self { problem, held_up, ..Self::default() }
@@ -79,7 +81,7 @@ impl Observation {
 /// The group of the directory; partitions are numbered from 1.
 const DIRECTORY_GROUP: u32 = 0;
 
-/// The status.
+/// Merges the observations into a MailCluster's status.
 pub fn status(cluster: &MailCluster, seen: &Observation, now: Timestamp) -> MailClusterStatus {
     let old = cluster.status.clone().unwrap_or_default();
     let told = seen.told.as_ref().and_then(|t| t.as_ref().ok());
@@ -99,7 +101,7 @@ pub fn status(cluster: &MailCluster, seen: &Observation, now: Timestamp) -> Mail
     observed.extend(seen.filters.clone());
     observed.extend(seen.block_listed.clone());
     let mut conditions = merge(&old.conditions, &observed, cluster.metadata.generation, now);
-    // Not told now: what was known is still the best there is.
+    // A condition that cannot be determined now keeps its last value.
     let mut keep = |kind: &str| conditions.extend(find(&old.conditions, kind).cloned());
     if seen.apart.is_none() && cluster.spec.nodes > 1 {
         keep(kind::REPLICAS_APART);
@@ -120,7 +122,7 @@ pub fn status(cluster: &MailCluster, seen: &Observation, now: Timestamp) -> Mail
     }
 }
 
-/// The status of a cluster that is left alone: what was observed last, marked as paused.
+/// The status of a paused cluster: the last observations, marked as paused.
 pub fn paused(cluster: &MailCluster, now: Timestamp) -> MailClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let text = "reconciliation is paused by the annotation quorumail.io/paused; remove it to resume";
@@ -152,7 +154,7 @@ fn nodes(cluster: &MailCluster, seen: &Observation, told: Option<&ClusterStatus>
     (0..cluster.spec.nodes.max(running)).map(node).collect()
 }
 
-/// Of several reports on one group, that of its leader knows most.
+/// The best report on each group. Its leader's is the most complete.
 pub fn groups(told: &ClusterStatus) -> BTreeMap<u32, &GroupStatus> {
     let mut groups: BTreeMap<u32, &GroupStatus> = BTreeMap::new();
     for group in &told.groups {
@@ -171,7 +173,7 @@ fn partitions(cluster: &MailCluster, told: &ClusterStatus) -> PartitionsStatus {
     let total = if told.partitions > 0 { told.partitions } else { cluster.spec.partitions };
     let replicas = cluster.spec.nodes.min(3) as usize;
     let groups = groups(told);
-    // Those that leave do so only once the replicas that stay are in step.
+    // Leaving nodes are removed only once the remaining replicas are in sync.
     let stays = |voter: &u64| *voter < u64::from(cluster.spec.nodes);
     let lacks = |group: &GroupStatus| {
         let behind = |voter: &u64| stays(voter) && !group.in_sync.contains(voter);
@@ -205,7 +207,7 @@ fn ready(
     }
     let no = |reason, message: String| Observed::no(kind::READY, reason, message);
     let (Some(told), Some(partitions)) = (told, partitions) else {
-        // A cluster that serves mail is Ready, and only not as asked.
+        // A cluster that serves mail is Ready, even if it is not in its desired state.
         if let Some(held_up) = &seen.held_up {
             return held_up.clone();
         }
@@ -226,7 +228,7 @@ fn ready(
     Observed::yes(kind::READY, reason::QUORUM, text)
 }
 
-/// How many mailnodes answer, and of how many. Those that are still being taken in do not count yet.
+/// The number of mailnodes that respond, and their total. Those that are still joining do not count yet.
 fn answering(cluster: &MailCluster, told: &ClusterStatus) -> (usize, usize) {
     let groups = groups(told);
     let voters = groups.get(&DIRECTORY_GROUP).map(|group| group.voters.clone()).unwrap_or_default();
@@ -235,7 +237,7 @@ fn answering(cluster: &MailCluster, told: &ClusterStatus) -> (usize, usize) {
     (answering, if voters.is_empty() { cluster.spec.nodes as usize } else { voters.len() })
 }
 
-/// What keeps mail from being served, by what the mailnodes tell.
+/// Why mail is not being served, according to the mailnodes.
 pub fn outage(cluster: &MailCluster, told: &ClusterStatus) -> Option<Observed> {
     let no = |reason, text: String| Some(Observed::no(kind::READY, reason, text));
     let (answering, all) = answering(cluster, told);
@@ -254,7 +256,7 @@ pub fn outage(cluster: &MailCluster, told: &ClusterStatus) -> Option<Observed> {
     no(reason::LEADERLESS, format!("{leaderless} of {total} partitions have no leader{directory}"))
 }
 
-/// Why pods are not ready, to be added to a text.
+/// Why pods are not ready, as a suffix for a message.
 pub(super) fn unready(seen: &Observation) -> String {
     let whys: Vec<String> = seen.unready.iter().map(|(pod, why)| format!("; pod {pod}: {why}")).collect();
     whys.concat()
@@ -265,7 +267,7 @@ pub(super) fn reported(seen: &Observation) -> Option<&ClusterStatus> {
     seen.told.as_ref()?.as_ref().ok()
 }
 
-/// Number of pods that are made from the template that the StatefulSet has.
+/// The number of pods with the StatefulSet's current template.
 fn updated(seen: &Observation) -> usize {
     let set = seen.nodes.as_ref();
     let Some(revision) = set.and_then(|set| set.status.as_ref()?.update_revision.as_ref()) else { return 0 };
@@ -318,8 +320,8 @@ fn progressing(cluster: &MailCluster, seen: &Observation) -> Observed {
     Observed::no(kind::PROGRESSING, reason::SETTLED, "all pods are ready and up to date")
 }
 
-/// What those who judge by kstatus are told of a cluster that serves mail and is not as asked. A mailnode that is away is no change that
-/// anybody waits for.
+/// The kstatus condition of a cluster that serves mail but is not in its desired state. A mailnode that is down does
+/// not count as a pending change.
 fn unfinished(seen: &Observation, progressing: &Observed, degraded: &Observed) -> Option<Observed> {
     let is_held_up = seen.held_up.as_ref().is_some_and(|why| !WAITING.contains(&why.reason));
     let is_refused = [reason::VOLUMES_NOT_GROWN, reason::INVALID_SPEC].contains(&degraded.reason);
@@ -336,7 +338,7 @@ fn unfinished(seen: &Observation, progressing: &Observed, degraded: &Observed) -
         .then(|| Observed { kind: kind::RECONCILING, ..progressing.clone() })
 }
 
-/// Whether replicas are still moved for another number of nodes, by what those tell that answer.
+/// Whether replicas are still moving after a change of the node count, according to the nodes that respond.
 fn is_resized(seen: &Observation) -> bool {
     let (Some(shape), Some(Ok(told))) = (seen.shape, &seen.told) else { return false };
     let answers = || told.nodes.iter().filter_map(|report| report.status.as_ref());
@@ -350,7 +352,7 @@ fn is_resized(seen: &Observation) -> bool {
             || !is_planned())
 }
 
-/// What moves because the number of nodes was changed, in words.
+/// Describes the moves that a change of the node count has caused.
 fn moving(seen: &Observation) -> Option<String> {
     let (shape, told) = (seen.shape?, seen.told.as_ref()?.as_ref().ok()?);
     if shape.generation <= 1 || (shape.stage(told) != Stage::Moving && shape.running == shape.staying) {

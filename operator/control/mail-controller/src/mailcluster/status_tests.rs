@@ -220,7 +220,7 @@ fn who_waits_for_a_change_learns_how_it_ends_and_nothing_of_a_mailnode_that_is_a
     assert_eq!(told_of(serves(Step::Stuck("it ends".to_owned()))), [None, fails.clone()]);
     let taken_back = Observation { failed_update: Some("it ends".to_owned()), ..serves(Step::Idle) };
     assert_eq!(told_of(taken_back), [None, fails]);
-    // Its nodes were changed once, which is long done.
+    // It was scaled once, long ago.
     let shape = Some(Shape { generation: 2, founders: 1, staying: 3, running: 3 });
     let mut away =
         Observation { nodes: Some(StatefulSet::default()), shape, ..told([true, true, false], healthy()) };
@@ -275,7 +275,7 @@ fn what_keeps_a_change_from_being_made_does_not_make_a_service_that_runs_unready
 #[test]
 fn a_cluster_that_cannot_be_founded_is_not_ready_whoever_answers() {
     let wrong = || Some(Observed::no(kind::READY, reason::SECRET_NOT_FOUND, "make it"));
-    // The mailnodes of one before it may still be ending.
+    // The mailnodes of an earlier cluster may still be terminating.
     for answer in [Some(Err("nobody".to_owned())), told([true; 3], healthy()).told] {
         let new = Observation { told: answer, ..Observation::new(wrong(), false) };
         assert_eq!(condition(&new, kind::READY), pair("False", reason::SECRET_NOT_FOUND));

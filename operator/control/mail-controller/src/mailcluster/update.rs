@@ -1,9 +1,9 @@
-//! Which pod of a MailCluster is replaced next, and when an update is taken back. Pure: from what is observed to the next step.
+//! Decides which pod of a MailCluster is replaced next, and when an update is rolled back. Pure.
 //!
-//! Kubernetes replaces pods when they say that they are ready, which tells nothing of the replicas that they hold. So the
-//! StatefulSet's strategy is OnDelete and the operator takes pods away itself: one at a time, the highest number first, only
-//! while every group has a leader and all its replicas. A pod whose process does not run protects nobody: it is replaced at once,
-//! so that a broken template can be mended.
+//! Kubernetes replaces pods by their readiness, which says nothing about their replicas. So the StatefulSet's strategy
+//! is OnDelete, and the operator removes pods itself: one at a time, the highest ordinal first, and only while every
+//! group has a leader and all its replicas. A pod whose process does not run protects no data, so it is replaced
+//! immediately, which lets a broken template be fixed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,24 +23,24 @@ use super::{anti_affinity::Apart, hosts};
 pub const NOTES: &str = "quorumail.io/update";
 /// Label that the StatefulSet controller puts on pods: the revision of the template that they were made from.
 pub const REVISION_LABEL: &str = "controller-revision-hash";
-/// How long the new pod may take to get well where the spec says nothing.
+/// The default time for a new pod to become healthy.
 pub const PROGRESS_DEADLINE: Duration = Duration::from_secs(600);
-/// Shortest such time that counts: pulling an image and reading a journal take some.
-const LEAST_DEADLINE: Duration = Duration::from_secs(10);
-/// For how long a pod of the old template must not have been ready before it is replaced without waiting for replicas. Also for how long a
-/// container may be in the making before it counts as one that will not run.
+/// The minimum of that deadline, because pulling an image and reading a journal take time.
+const MIN_DEADLINE: Duration = Duration::from_secs(10);
+/// How long a pod of the old template must be unready before it is replaced without waiting for replicas. Also how long
+/// a container may be in creation before it counts as broken.
 const UNREADY: Duration = Duration::from_secs(30);
-/// For how long a new pod must have been ready before it counts as well: one that ends again and again is ready in between.
+/// How long a new pod must be ready before it counts as healthy. A crash-looping pod is ready in between.
 const STEADY: Duration = Duration::from_secs(10);
-/// The container of a pod that is looked at.
+/// The name of the container whose state counts.
 const MAILNODE: &str = "mailnode";
-/// Replicas that a partition has where there are as many nodes.
+/// Replicas of a partition, given enough nodes.
 const REPLICAS: usize = 3;
-/// Longest words about a failure that are kept, in characters.
-const MAX_WORDS: usize = 400;
-/// Why a container waits whose process ends again and again.
+/// The most characters of a failure message that are kept.
+const MAX_MESSAGE_CHARS: usize = 400;
+/// The waiting reason of a container that keeps crashing.
 const CRASHES: &str = "CrashLoopBackOff";
-/// Why a container waits when its process will not run by itself.
+/// The waiting reasons of a container that will not start without intervention.
 const BROKEN: [&str; 7] = [
     CRASHES,
     "ImagePullBackOff",
@@ -51,14 +51,14 @@ const BROKEN: [&str; 7] = [
     "RunContainerError",
 ];
 
-/// What must outlive the operator in the middle of an update. Kept on the StatefulSet.
+/// The state of an update that must survive an operator restart. It is stored on the StatefulSet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Notes {
-    /// With which template all pods were well last.
+    /// The last template with which all pods were healthy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stable: Option<Stable>,
-    /// The update that was taken back, and is not tried again.
+    /// The update that was rolled back, and is not retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed: Option<Failed>,
     /// The pod that was replaced last.
@@ -70,18 +70,19 @@ pub struct Notes {
     /// Pods on Kubernetes nodes that are lost during the update.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub lost: BTreeSet<u64>,
-    /// When one of them was found again, in Unix seconds: the time that new pods have counts from there.
+    /// When one of those nodes returned, in Unix seconds. The deadline of new pods counts from then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resumed: Option<i64>,
-    /// Since when the update waits without a step, in Unix seconds.
+    /// Since when the update has been waiting without progress, in Unix seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits: Option<i64>,
-    /// Where mailnodes were when no Kubernetes node had most replicas of a group. Of no update, and kept by all.
+    /// The last placement in which no Kubernetes node held a majority of a group. It is independent of updates, and
+    /// outlasts them.
     #[serde(skip_serializing_if = "Apart::is_empty")]
     pub apart: Apart,
 }
 
-/// A template with which all pods were well.
+/// A template with which all pods were healthy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Stable {
@@ -90,80 +91,80 @@ pub struct Stable {
     /// Hash of the configuration that it names.
     #[serde(default)]
     pub config: String,
-    /// The highest format level that its mailnodes know: above it there is no way back to them.
+    /// The highest format level that its mailnodes know. Once a higher one is written, a rollback is impossible.
     #[serde(default)]
     pub level: u32,
 }
 
-/// An update that was taken back.
+/// An update that was rolled back.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Failed {
     /// Hash of its template.
     pub template: String,
-    /// Generation of the MailCluster that asked for it.
+    /// The generation of the MailCluster that requested it.
     pub generation: i64,
     /// What failed.
     pub message: String,
 }
 
-/// A pod that is replaced.
+/// A pod that is being replaced.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Replacing {
-    /// Its number.
+    /// Its ordinal.
     pub ordinal: u64,
-    /// When it was taken away, in Unix seconds.
+    /// When it was removed, in Unix seconds.
     pub since: i64,
 }
 
 impl Notes {
-    /// Reads them; what cannot be read is as if it had never been written.
+    /// Parses the annotation. An unreadable one counts as absent.
     pub fn read(text: Option<&String>) -> Self {
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
-    /// As they are kept.
+    /// The annotation's value.
     pub fn to_text(&self) -> String {
         serde_json::to_string(self).expect("notes are texts and numbers")
     }
 
-    /// Whether this template, asked for by this generation, was taken back.
+    /// Whether this template, as requested by this generation, was rolled back.
     pub fn has_failed(&self, template: &str, generation: i64) -> bool {
         self.failed.as_ref().is_some_and(|f| f.template == template && f.generation == generation)
     }
 }
 
-/// One pod, as far as it matters here.
+/// The state of a pod that matters for an update.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PodSeen {
-    /// Its number.
+    /// Its ordinal.
     pub ordinal: u64,
-    /// Of its template.
+    /// The revision of its template.
     pub revision: String,
-    /// Whether it says that it is ready.
+    /// Whether its Ready condition is true.
     pub ready: bool,
     /// Whether it is being deleted.
     pub terminating: bool,
-    /// Since when it is ready, or not.
+    /// When its readiness last changed.
     pub since: Timestamp,
-    /// Why its process does not run and will not by itself.
+    /// Why its process does not run, and will not without intervention.
     pub broken: Option<String>,
-    /// Why its process ended last.
+    /// Why its process last exited.
     pub ended: Option<String>,
-    /// That its Kubernetes node is lost, and what to do.
+    /// If its Kubernetes node is lost: a message with the remedy.
     pub lost: Option<String>,
 }
 
 impl PodSeen {
-    /// From a pod of the cluster; none when its name has no number. `silent`: Kubernetes nodes that do not answer.
+    /// Reads a pod of the cluster; `None` if its name has no ordinal. `silent` are the unresponsive Kubernetes nodes.
     pub fn of(pod: &Pod, silent: &BTreeSet<String>, now: Timestamp) -> Option<Self> {
         let ordinal = pod.name_any().rsplit_once('-')?.1.parse().ok()?;
         let status = pod.status.clone().unwrap_or_default();
         let conditions = status.conditions.unwrap_or_default();
         let ready = conditions.iter().find(|c| c.type_ == "Ready");
         let created = pod.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
-        // Others may have been put beside it.
+        // Sidecars may have been injected.
         let container =
             status.container_statuses.unwrap_or_default().into_iter().find(|c| c.name == MAILNODE);
         let since = ready.and_then(|c| c.last_transition_time.as_ref()).map_or(created, |time| time.0);
@@ -172,7 +173,7 @@ impl PodSeen {
             let words = c.message.clone().or_else(|| c.reason.clone()).unwrap_or_default();
             format!("it cannot be scheduled: {words}")
         });
-        // After a restart of its Kubernetes node it is made anew, and has not been ready for long.
+        // After a restart of its Kubernetes node, the container is recreated although the pod has long been unready.
         let set_up = conditions.iter().find(|c| c.type_ == "PodReadyToStartContainers");
         let making = set_up.and_then(|c| c.last_transition_time.as_ref()).map_or(since, |t| since.max(t.0));
         let waits = container.as_ref().and_then(|c| waits(c.state.as_ref()?, passed(making, now, UNREADY)));
@@ -188,19 +189,19 @@ impl PodSeen {
         })
     }
 
-    fn well(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         self.ready && !self.terminating
     }
 
-    /// Why it is not ready, where its Pod tells.
+    /// Why it is not ready, if its status shows that.
     pub fn why(&self) -> Option<String> {
         let told = !self.ready && (self.broken.is_some() || self.ended.is_some());
         told.then(|| self.trouble())
     }
 
-    /// What is wrong with it, in words that stay the same while Kubernetes tries again and again.
+    /// Describes its problem in words that stay the same across Kubernetes' retries.
     fn trouble(&self) -> String {
-        // Between two waits its process runs for a moment: how it ended says enough.
+        // The process runs briefly between two backoffs, and its exit is explanation enough.
         let crashes = |words: &String| self.ended.is_some() && words.starts_with(CRASHES);
         let words = [self.broken.clone().filter(|words| !crashes(words)), self.ended.clone()];
         let words: Vec<String> = words.into_iter().flatten().collect();
@@ -208,12 +209,13 @@ impl PodSeen {
     }
 }
 
-/// Why a container does not run. Where its pod cannot be set up, for want of a Secret or with a memory limit of some bytes, Kubernetes says
-/// ContainerCreating for ever, and why in events alone: so whatever it says counts once it has said it for `long`.
+/// Why a container does not run. If its pod cannot be set up, for lack of a Secret or with a tiny memory limit,
+/// Kubernetes reports ContainerCreating indefinitely, with the cause only in events. So any reason counts once it has
+/// lasted `long`.
 fn waits(state: &ContainerState, long: bool) -> Option<String> {
     let waiting = state.waiting.as_ref()?;
     let reason = waiting.reason.clone().filter(|reason| long || BROKEN.contains(&reason.as_str()))?;
-    // While Kubernetes waits to pull an image again, what it said of the last try stands behind these words.
+    // During an image pull backoff, the error of the last attempt follows this prefix.
     let pulls = |message: &str| {
         let (_, last) = message.strip_prefix("Back-off pulling image ")?.split_once("\": ")?;
         Some(last.to_owned())
@@ -231,39 +233,43 @@ fn ended(state: &ContainerState) -> Option<String> {
     let why = ended.reason.as_deref().unwrap_or("Error");
     Some(match last {
         Some(line) => {
-            format!("its process exited with {} ({why}), last log line: {}", ended.exit_code, said(line))
+            format!(
+                "its process exited with {} ({why}), last log line: {}",
+                ended.exit_code,
+                log_message(line)
+            )
         }
         None => format!("its process exited with {} ({why})", ended.exit_code),
     })
 }
 
-/// What a line of a mailnode's log says, without its time. Any other line is left as it is.
-fn said(line: &str) -> String {
+/// Extracts the message from a mailnode's log line, without its time. Any other line is returned as it is.
+fn log_message(line: &str) -> String {
     let record: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
     let fields = ["message", "error"].into_iter().filter_map(|name| record["fields"][name].as_str());
-    let said: Vec<&str> = fields.collect();
-    if said.is_empty() { line.trim().to_owned() } else { said.join(": ") }
+    let parts: Vec<&str> = fields.collect();
+    if parts.is_empty() { line.trim().to_owned() } else { parts.join(": ") }
 }
 
-/// Words about a failure, no longer than is kept.
+/// Truncates a failure message to the stored length.
 pub fn shortened(words: &str) -> String {
-    let mut short: String = words.chars().take(MAX_WORDS).collect();
+    let mut short: String = words.chars().take(MAX_MESSAGE_CHARS).collect();
     if short.len() < words.len() {
         short.push('…');
     }
     short
 }
 
-/// How the mailnodes say that replication is.
+/// The state of replication, as the mailnodes report it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Replication {
     /// Groups without a leader.
     pub leaderless: u32,
-    /// How many groups lack a replica that is in step on each of these nodes.
+    /// For each node, the number of groups whose replica on it is out of sync.
     pub lagging: BTreeMap<u64, u32>,
-    /// Groups whose members change, or have fewer than they should.
+    /// Groups that are changing their members, or have too few.
     pub moving: u32,
-    /// Nodes that do not answer or are not ready.
+    /// Nodes that do not respond or are not ready.
     pub silent: Vec<u64>,
     /// The highest format level that a node writes.
     pub level: u32,
@@ -272,7 +278,7 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// From what the mailnodes tell. `groups`: the best report on each of them.
+    /// Summarizes the mailnodes' status. `groups` holds the best report on each group.
     pub fn of(told: &ClusterStatus, groups: &BTreeMap<u32, &GroupStatus>) -> Self {
         let staying = told.nodes.iter().filter(|node| !node.leaving).count();
         let mut found = Self { moving: told.moving, ..Self::default() };
@@ -299,7 +305,7 @@ impl Replication {
         found
     }
 
-    /// What is lacking, in words; none when every group has a leader and all its replicas.
+    /// Describes what is missing; `None` if every group has a leader and all its replicas.
     pub fn lacks(&self, name: &str) -> Option<String> {
         if self.leaderless > 0 {
             return Some(format!("{} groups have no leader", self.leaderless));
@@ -315,7 +321,7 @@ impl Replication {
         (self.moving > 0).then(|| format!("{} groups are changing membership", self.moving))
     }
 
-    /// Whether it would be whole but for this node.
+    /// Whether this node is the only one with a problem.
     fn lacks_only(&self, node: u64) -> bool {
         self.leaderless == 0
             && self.moving == 0
@@ -323,49 +329,49 @@ impl Replication {
     }
 }
 
-/// What is observed.
+/// The observed state of a rollout.
 #[derive(Debug, Clone)]
 pub struct ObservedRollout {
     /// Name of the MailCluster.
     pub name: String,
-    /// Pods that there are to be.
+    /// The desired number of pods.
     pub nodes: u64,
-    /// Of the template that the StatefulSet has; none while its controller has not taken it up.
+    /// The revision of the StatefulSet's template; `None` until its controller has observed it.
     pub revision: Option<String>,
     /// All its pods.
     pub pods: Vec<PodSeen>,
-    /// Or why no mailnode could be asked.
+    /// The state of replication, or why no mailnode could be reached.
     pub replication: Result<Replication, String>,
-    /// How long a new pod may take to get well.
+    /// How long a new pod may take to become healthy.
     pub deadline: Duration,
 }
 
 /// What to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// No update is under way.
+    /// No update is in progress.
     Idle,
-    /// All pods are updated and well: what is there now is what can be gone back to.
+    /// All pods are updated and healthy, so the current template becomes the rollback target.
     Settled,
-    /// Nothing now.
+    /// Do nothing for now.
     Wait {
-        /// In one word.
+        /// The reason for the condition.
         reason: &'static str,
         /// What is waited for.
         message: String,
-        /// Whether it has been so for longer than a new pod may take.
+        /// Whether the wait has exceeded the progress deadline.
         overdue: bool,
     },
-    /// Take this pod away.
+    /// Remove this pod.
     Replace {
-        /// Its number.
+        /// Its ordinal.
         ordinal: u64,
-        /// Whether it may lead groups and all others are well.
+        /// Whether to transfer its leadership first: it may lead groups, and all other pods are healthy.
         hand_over: bool,
     },
-    /// Put the template before back.
+    /// Restore the previous template.
     RollBack(String),
-    /// The new pod does not get well, and there is no way back.
+    /// The new pod does not become healthy, and a rollback is impossible.
     Stuck(String),
 }
 
@@ -373,14 +379,14 @@ fn wait(message: String) -> Step {
     Step::Wait { reason: reason::ROLLING_OUT, message, overdue: false }
 }
 
-/// Nothing is taken away until something is mended.
+/// A wait in which no pod is removed until a problem is fixed.
 pub fn paused(message: String) -> Step {
     Step::Wait { reason: reason::UPDATE_PAUSED, message, overdue: false }
 }
 
-/// How long a new pod may take to get well.
+/// How long a new pod may take to become healthy, given the spec's value.
 pub fn deadline(asked: Option<Duration>) -> Duration {
-    asked.unwrap_or(PROGRESS_DEADLINE).max(LEAST_DEADLINE)
+    asked.unwrap_or(PROGRESS_DEADLINE).max(MIN_DEADLINE)
 }
 
 impl ObservedRollout {
@@ -388,18 +394,18 @@ impl ObservedRollout {
         self.pods.iter().filter(|pod| pod.ordinal < self.nodes).map(|pod| (pod.ordinal, pod)).collect()
     }
 
-    /// The pods of another template than the one that the StatefulSet has, the highest number first.
+    /// The pods that lack the StatefulSet's current template, the highest ordinal first.
     fn outdated(&self, revision: &str) -> Vec<&PodSeen> {
         self.pods().into_values().rev().filter(|pod| pod.revision != revision).collect()
     }
 
-    /// Whether all pods are of the template with which all were well.
+    /// Whether all pods have the last healthy template.
     fn idle(&self, revision: &str, notes: &Notes) -> bool {
         self.outdated(revision).is_empty() && notes.stable.as_ref().is_some_and(|s| s.revision == revision)
     }
 }
 
-/// What must be kept of what is observed before the next step is decided: what may not be observable when it matters.
+/// Records the observations that may be unavailable when they are needed. Call it before deciding the next step.
 pub fn noted(seen: &ObservedRollout, notes: &Notes, now: Timestamp) -> Notes {
     let mut kept = notes.clone();
     let Some(revision) = seen.revision.as_ref().filter(|revision| !seen.idle(revision, notes)) else {
@@ -417,7 +423,7 @@ pub fn noted(seen: &ObservedRollout, notes: &Notes, now: Timestamp) -> Notes {
     kept
 }
 
-/// The step, with whether it is a wait for longer than a new pod may take; notes since when the update waits.
+/// Marks a wait as overdue once it exceeds `deadline`, and records when the waiting began.
 pub fn timed(step: Step, notes: &mut Notes, deadline: Duration, now: Timestamp) -> Step {
     let Step::Wait { reason, message, .. } = step else {
         notes.waits = None;
@@ -428,7 +434,7 @@ pub fn timed(step: Step, notes: &mut Notes, deadline: Duration, now: Timestamp) 
     Step::Wait { reason, message, overdue }
 }
 
-/// Decides.
+/// Decides the next step of an update.
 pub fn next(seen: &ObservedRollout, notes: &Notes, now: Timestamp) -> Step {
     let Some(revision) = &seen.revision else {
         return wait("Kubernetes has not observed the change yet".to_owned());
@@ -440,7 +446,7 @@ pub fn next(seen: &ObservedRollout, notes: &Notes, now: Timestamp) -> Step {
     if let Some(pod) = outdated.iter().find(|pod| pod.broken.is_some() && !pod.terminating) {
         return Step::Replace { ordinal: pod.ordinal, hand_over: false };
     }
-    if let Some(step) = unwell(seen, notes, revision, now) {
+    if let Some(step) = unhealthy(seen, notes, revision, now) {
         return step;
     }
     if let Some(step) = unready(seen, &outdated, now) {
@@ -457,8 +463,8 @@ pub fn next(seen: &ObservedRollout, notes: &Notes, now: Timestamp) -> Step {
     }
 }
 
-/// The step that a new pod asks for that is not there or not well.
-fn unwell(seen: &ObservedRollout, notes: &Notes, revision: &str, now: Timestamp) -> Option<Step> {
+/// The step to take if a new pod is missing or unhealthy.
+fn unhealthy(seen: &ObservedRollout, notes: &Notes, revision: &str, now: Timestamp) -> Option<Step> {
     let second = |second: i64| Timestamp::from_second(second).ok();
     let replaced = |ordinal: u64| {
         let replacing = notes.replacing.as_ref().filter(|replacing| replacing.ordinal == ordinal)?;
@@ -472,12 +478,12 @@ fn unwell(seen: &ObservedRollout, notes: &Notes, revision: &str, now: Timestamp)
         let name = format!("{}-{ordinal}", seen.name);
         let pod = pods.get(&ordinal);
         let (since, trouble) = match pod {
-            // Whose node is lost is told below.
+            // A pod on a lost node is reported below.
             Some(pod) if pod.lost.is_some() => continue,
             Some(pod) if pod.terminating => (None, format!("pod {name} is terminating")),
             Some(pod) if pod.revision != revision => continue,
-            Some(pod) if pod.well() && passed(pod.since, now, STEADY) => continue,
-            Some(pod) if pod.well() => {
+            Some(pod) if pod.is_healthy() && passed(pod.since, now, STEADY) => continue,
+            Some(pod) if pod.is_healthy() => {
                 let text = format!("pod {name} has been ready for less than {} s", STEADY.as_secs());
                 (replaced(ordinal), text)
             }
@@ -485,13 +491,14 @@ fn unwell(seen: &ObservedRollout, notes: &Notes, revision: &str, now: Timestamp)
                 let since = replaced(ordinal).unwrap_or(pod.since);
                 (Some(since), format!("pod {name} is unhealthy: {}", pod.trouble()))
             }
-            // A quota or a policy may be against it, which Kubernetes tells in events of the StatefulSet alone.
+            // A quota or a policy may forbid the pod, which Kubernetes reports only in the StatefulSet's events.
             None => {
                 let look = format!("see `kubectl describe statefulset {}` for the cause", seen.name);
                 (replaced(ordinal), format!("pod {name} does not exist yet ({look})"))
             }
         };
-        // Without the pods of a lost node the others may lack a majority: only one whose process does not run is to blame.
+        // Without the pods of a lost node, the others may lack a majority. Only one whose process does not run is at
+        // fault then.
         let blamed = lost.is_none() || pod.is_some_and(|pod| pod.broken.is_some());
         let since = since.map(|since| resumed.map_or(since, |resumed| since.max(resumed)));
         if blamed && since.is_some_and(|since| passed(since, now, seen.deadline)) {
@@ -503,19 +510,19 @@ fn unwell(seen: &ObservedRollout, notes: &Notes, revision: &str, now: Timestamp)
     lost.or(waits.map(wait))
 }
 
-/// Whether so long a time has passed.
+/// Whether at least `length` has elapsed since `since`.
 pub fn passed(since: Timestamp, now: Timestamp, length: Duration) -> bool {
     now > since && now.duration_since(since).unsigned_abs() >= length
 }
 
-/// What to do about an update whose new pod did not get well in time.
+/// The step to take if a new pod has not become healthy in time.
 fn given_up(seen: &ObservedRollout, notes: &Notes, revision: &str, trouble: &str) -> Step {
     let seconds = seen.deadline.as_secs();
     let what = format!("{trouble}, for {seconds} s");
     let Some(stable) = notes.stable.as_ref().filter(|stable| stable.revision != revision) else {
         return Step::Stuck(format!("{what}; see kubectl describe pod, and change the spec"));
     };
-    // Also what was seen before, for when no mailnode answers any more.
+    // Include the recorded level, in case no mailnode responds any more.
     let level = seen.replication.as_ref().map_or(0, |replication| replication.level);
     let level = level.max(notes.level.unwrap_or_default());
     if level > stable.level && stable.level > 0 {
@@ -527,11 +534,11 @@ fn given_up(seen: &ObservedRollout, notes: &Notes, revision: &str, trouble: &str
     Step::RollBack(what)
 }
 
-/// The step that pods of the old template ask for that are not ready.
+/// The step to take if pods of the old template are not ready.
 fn unready(seen: &ObservedRollout, outdated: &[&PodSeen], now: Timestamp) -> Option<Step> {
     let unready: Vec<&&PodSeen> = outdated.iter().filter(|pod| !pod.ready).collect();
     let pod = unready.first()?;
-    // A single mailnode that does not serve leads no group either, and nobody else could tell of it.
+    // A single mailnode that does not serve leads no group either, and has no peer to report on it.
     let lacks_only = seen.nodes == 1 || seen.replication.as_ref().is_ok_and(|r| r.lacks_only(pod.ordinal));
     let alone = unready.len() == 1 && lacks_only;
     if alone && passed(pod.since, now, UNREADY) {

@@ -94,7 +94,7 @@ fn a_new_pod_that_is_ready_now_and_then_is_not_well() {
     let words = "pod mc-2 has been ready for less than 10 s";
     assert_eq!(message(decide(&with(ready(NOW - 9)))), (reason::ROLLING_OUT, words.to_owned()));
     assert_eq!(decide(&with(ready(NOW - 10))), takes(1));
-    // The time that it has is counted from when the one before was taken away, however often it was ready since.
+    // Its deadline counts from the removal of its predecessor, however often it was ready since.
     let replacing = |since| Notes { replacing: Some(Replacing { ordinal: 2, since }), ..notes("old") };
     for third in [ready(NOW - 9), unready(2, "new", NOW - 1)] {
         assert!(matches!(next(&with(third.clone()), &replacing(NOW - 600), at(NOW)), Step::RollBack(_)));
@@ -133,7 +133,7 @@ fn an_update_is_taken_back_when_the_new_pod_does_not_get_well_in_time() {
     let words = "pod mc-2 is unhealthy: ErrImagePull: no such tag, for 600 s";
     assert_eq!(decide(&seen(pods(NOW - 600))), Step::RollBack(words.to_owned()));
 
-    // A pod that cannot even be made is counted from when the one before was taken away.
+    // The deadline of a pod that cannot be created counts from the removal of its predecessor.
     let missing = seen(vec![pod(0, "old"), pod(1, "old")]);
     let replacing = Some(Replacing { ordinal: 2, since: NOW - 600 });
     let step = next(&missing, &Notes { replacing, ..notes("old") }, at(NOW));
@@ -195,7 +195,7 @@ fn an_update_waits_for_a_kubernetes_node_that_is_lost_and_is_not_taken_back() {
         let seen = seen(vec![pod(0, "old"), pod(1, "old"), third]);
         assert_eq!(message(next(&seen, &replacing, at(NOW))), (reason::UPDATE_PAUSED, words.to_owned()));
     }
-    // Another pod may lack a majority meanwhile; one whose process does not run is to blame all the same.
+    // Another pod may lack a majority meanwhile, but one whose process does not run is still at fault.
     let other = |second| seen(vec![pod(0, "old"), second, lost(2, "new")]);
     assert_eq!(message(decide(&other(unready(1, "new", 0)))).0, reason::UPDATE_PAUSED);
     assert!(matches!(decide(&other(broken(1, "new", 0))), Step::RollBack(_)));
@@ -238,7 +238,7 @@ fn replicas_that_never_catch_up_are_told_of_and_waited_for() {
 
 #[test]
 fn after_an_update_was_taken_back_only_the_pod_that_failed_is_replaced() {
-    // The template in place is the one before again.
+    // The template has been rolled back.
     let back = |third| ObservedRollout {
         revision: Some("old".into()),
         ..seen(vec![pod(0, "old"), pod(1, "old"), third])
@@ -379,7 +379,7 @@ fn a_container_that_is_in_the_making_for_long_does_not_run_by_itself() {
     let broken_anew = |second| PodSeen::of(&restarted, &BTreeSet::new(), at(second)).unwrap().broken;
     assert_eq!(broken_anew(3629), None, "its Kubernetes node was restarted, and makes it anew");
     assert!(broken_anew(3630).is_some());
-    // As all pods of a new cluster with a wrong memory limit: none gets well before the others are mended as well.
+    // As in a new cluster with a wrong memory limit: no pod becomes healthy until the others are fixed too.
     let stuck = |ordinal| PodSeen { broken: broken(90), ..unready(ordinal, "old", 60) };
     let pods = vec![stuck(0), stuck(1), unready(2, "new", NOW - 5)];
     let step = next(&seen(pods), &Notes::default(), at(NOW));

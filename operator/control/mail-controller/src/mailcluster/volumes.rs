@@ -1,8 +1,8 @@
-//! Volumes of mailnodes that grow in place. What decides is pure.
+//! Expands the mailnodes' volumes in place. The decisions are pure.
 //!
-//! A claim is made larger by its request; whether its StorageClass lets it grow is told by the API server, which refuses it
-//! otherwise. The claim template of a StatefulSet cannot be changed, so the StatefulSet is made anew around its pods, for nodes that
-//! are added later.
+//! A claim grows by raising its request, which the API server refuses unless the StorageClass allows expansion. A
+//! StatefulSet's claim template is immutable, so the StatefulSet is recreated around its pods, for nodes that are added
+//! later.
 
 use std::collections::BTreeMap;
 
@@ -34,16 +34,16 @@ use crate::runtime::context::Context;
 const STORAGE: &str = "storage";
 /// Annotation of claims with `spec.partitions`. A MailCluster that takes them over must begin with the same number.
 const PARTITIONS: &str = "quorumail.io/partitions";
-/// Annotation of claims with the newest list of nodes that mailnodes may have been told of. A MailCluster of the same name that is applied
-/// after this one was deleted goes on from there, and gives no generation to two lists.
+/// Annotation of claims with the newest node list that mailnodes may have received. A recreated MailCluster of the same
+/// name continues from it, so that no generation is used for two lists.
 const NODES: &str = "quorumail.io/nodes";
 
-/// What there is of the volumes, and what keeps them from growing.
+/// The state of the volumes, and what keeps them from growing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Volumes {
     /// The claims of the mailnodes.
     pub claims: Vec<Claim>,
-    /// What Kubernetes said when it refused to let one grow.
+    /// The API server's message, if it refused an expansion.
     pub refused: Option<String>,
 }
 
@@ -59,11 +59,11 @@ pub struct Claim {
     pub uid: String,
     /// Its StorageClass, empty where it has none.
     pub class: String,
-    /// Whether it has a volume: only then it can grow.
+    /// Whether it is bound to a volume, without which it cannot grow.
     pub bound: bool,
-    /// What it asks for.
+    /// The requested size.
     pub asks: u64,
-    /// What its volume has.
+    /// The volume's capacity.
     pub has: u64,
 }
 
@@ -82,23 +82,23 @@ impl Claim {
         }
     }
 
-    /// Whether it is to be asked to grow. Never to shrink, and not while what it asks for is not known.
+    /// Whether its request must be raised. It is never lowered, or changed while it is unknown.
     pub fn must_grow(&self, wanted: u64) -> bool {
         self.bound && self.asks > 0 && self.asks < wanted
     }
 }
 
-/// A list of nodes, as claims keep it.
+/// A node list, as stored on claims.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Listed {
     #[serde(flatten)]
     shape: Shape,
-    /// Of each node, in their order.
+    /// The zone of each node, in order.
     zones: Vec<String>,
 }
 
 impl Listed {
-    /// None when it cannot be read, or cannot be.
+    /// `None` if it cannot be parsed, or is inconsistent.
     fn read(text: &str) -> Option<Self> {
         let listed: Self = serde_json::from_str(text).ok()?;
         let Shape { generation, founders, staying, running } = listed.shape;
@@ -108,7 +108,7 @@ impl Listed {
     }
 }
 
-/// What a claim from a MailCluster of the same name before says of it.
+/// The annotations of a claim from an earlier MailCluster of the same name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Noted {
     partitions: Option<String>,
@@ -117,12 +117,12 @@ struct Noted {
     nodes: Option<Listed>,
 }
 
-/// What volumes from a MailCluster of the same name before say of it, by the number of the mailnode.
+/// What the claims of an earlier MailCluster of the same name record about it, by the number of the mailnode.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Before(BTreeMap<u64, Noted>);
 
 impl Before {
-    /// Reads it.
+    /// Reads the annotations of the claims that are not being deleted.
     pub async fn read(cluster: &MailCluster, context: &Context) -> Result<Self, Error> {
         let namespace = cluster.namespace().unwrap_or_default();
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &namespace);
@@ -144,13 +144,13 @@ impl Before {
         Ok(before)
     }
 
-    /// The nodes to begin with, and their zones: those that the volumes were told of last. Where that is not noted, as many as there are
-    /// volumes for, and what is asked for where there are none. Nodes that are added to such volumes must not take themselves for
-    /// founders: they could found partitions anew that the volumes have.
+    /// The initial nodes and their zones: the last list that the volumes record. Without a record, as many nodes as
+    /// there are volumes, or `wanted` if there are none. Nodes that are added to existing volumes must not consider
+    /// themselves founders, or they could recreate partitions that the volumes already hold.
     pub fn nodes(&self, wanted: u64) -> (Shape, Vec<String>) {
         let noted = self.0.values().filter_map(|noted| noted.nodes.as_ref());
         let newest = noted.max_by_key(|listed| listed.shape.generation);
-        // Volumes of nodes that had left are nothing to go on from.
+        // The volumes of nodes that had left are no basis to continue from.
         let is_there = |listed: &&Listed| self.0.range(..listed.shape.running).next().is_some();
         if let Some(listed) = newest.filter(is_there) {
             return (listed.shape, listed.zones.clone());
@@ -171,7 +171,7 @@ impl Before {
         initial.or_else(|| self.used(cluster).find_map(|noted| noted.partitions.as_ref()))?.parse().ok()
     }
 
-    /// Why mailnodes must not be started on them, as a condition of type Ready.
+    /// Why mailnodes must not start on these volumes, as a Ready condition.
     pub fn problem(&self, cluster: &MailCluster) -> Option<Observed> {
         let noted = self.used(cluster).find_map(|noted| noted.partitions.as_ref());
         let noted = noted.filter(|noted| **noted != cluster.spec.partitions.to_string())?;
@@ -189,7 +189,7 @@ pub(super) fn claim_name(cluster: &MailCluster, number: u64) -> String {
     format!("data-{}-{number}", cluster.name_any())
 }
 
-/// What the claims of a MailCluster are to say of it.
+/// The annotations for a MailCluster's claims.
 fn notes(cluster: &MailCluster, (shape, zones): (&Shape, &[String])) -> BTreeMap<&'static str, String> {
     let listed = Listed { shape: *shape, zones: zones.to_vec() };
     let nodes = serde_json::to_string(&listed).expect("a list of nodes is what JSON can say");
@@ -200,7 +200,7 @@ fn notes(cluster: &MailCluster, (shape, zones): (&Shape, &[String])) -> BTreeMap
     ])
 }
 
-/// Writes the notes on a claim; answers whether it did not have them.
+/// Writes the annotations to a claim. Returns whether it lacked them.
 async fn note_on(
     claims: &Api<PersistentVolumeClaim>,
     claim: &ObjectMeta,
@@ -219,8 +219,9 @@ async fn note_on(
     noted.map(|_| true).map_err(failed("patch PersistentVolumeClaim", name))
 }
 
-/// Notes a new list of nodes on all claims. To be done before any mailnode can learn of it. What is left of nodes that are not in it says the
-/// same: a newer list of a MailCluster before this one would be followed when this one is deleted and applied again.
+/// Records a new node list on all claims. Call it before any mailnode can learn of the list. The leftover claims of
+/// unlisted nodes are updated too: otherwise a newer list from an earlier MailCluster would be followed once this one
+/// is deleted and applied again.
 pub async fn note_nodes(
     cluster: &MailCluster,
     context: &Context,
@@ -244,7 +245,7 @@ fn bytes(quantity: Option<&Quantity>) -> Option<u64> {
 }
 
 impl Volumes {
-    /// Reads the claims of these nodes and has those grow that ask for less than the spec.
+    /// Reads the claims of these nodes, and expands those that request less than the spec.
     pub async fn grow(
         cluster: &MailCluster,
         context: &Context,
@@ -261,7 +262,7 @@ impl Volumes {
             let found = claims.get_opt(&name).await;
             let Some(found) = found.map_err(failed("read PersistentVolumeClaim", &name))? else { continue };
             if note_on(&claims, &found.metadata, &notes).await? {
-                // Its version is another one now.
+                // Its resource version has changed.
                 continue;
             }
             let mut claim = Claim::of(number, &found);
@@ -290,7 +291,7 @@ impl Volumes {
         self.claims.iter().map(|claim| (claim.mailnode, claim.uid.clone())).collect()
     }
 
-    /// What keeps volumes from being as large as asked, as a condition of type Degraded.
+    /// Why the volumes cannot reach the desired size, as a Degraded condition.
     pub fn degraded(&self, wanted: &Size) -> Option<Observed> {
         let small: Vec<&Claim> = self.claims.iter().filter(|claim| claim.must_grow(wanted.bytes())).collect();
         let (first, why) = (small.first()?, self.refused.as_ref()?);
@@ -305,7 +306,7 @@ impl Volumes {
         Some(Observed::yes(kind::DEGRADED, reason::VOLUMES_NOT_GROWN, text))
     }
 
-    /// How far volumes are that grow, in words.
+    /// Describes the progress of expanding volumes.
     pub fn growing(&self, wanted: &Size) -> Option<String> {
         let behind =
             |claim: &&Claim| claim.bound && claim.asks >= wanted.bytes() && claim.has < wanted.bytes();
@@ -314,7 +315,7 @@ impl Volumes {
     }
 }
 
-/// What is changed of a claim: exactly the one that was read.
+/// The patch that raises the request of exactly the claim that was read.
 fn request(claim: &PersistentVolumeClaim, wanted: &Size) -> serde_json::Value {
     json!({
         "metadata": {"uid": claim.uid(), "resourceVersion": claim.resource_version()},
@@ -327,13 +328,13 @@ fn requested(set: &StatefulSet) -> Option<&Quantity> {
     claims.first()?.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get(STORAGE)
 }
 
-/// Whether new nodes would get another size than the spec asks for, because the claim template cannot be changed.
+/// Whether new nodes would get smaller volumes than the spec asks for, because the claim template is immutable.
 pub fn is_outgrown(existing: &StatefulSet, wanted: &StatefulSet) -> bool {
     let (before, after) = (bytes(requested(existing)), bytes(requested(wanted)));
     before.is_some_and(|before| after.is_some_and(|after| before < after))
 }
 
-/// Gives a StatefulSet the claim template that it has already.
+/// Keeps the size in the existing StatefulSet's claim template.
 pub fn keep_size(set: &mut StatefulSet, existing: &StatefulSet) {
     let Some(size) = requested(existing).cloned() else { return };
     let claims = set.spec.as_mut().and_then(|spec| spec.volume_claim_templates.as_mut());
@@ -404,7 +405,7 @@ mod tests {
         assert_eq!(nodes(&[3, 4], 3), Shape::founded(3), "volumes of nodes that had left");
     }
 
-    /// With what the operator wrote on the claims: by number, the list of nodes of that time.
+    /// Claims by number, each with the node list that the operator last wrote on it.
     fn noted(claims: &[(u64, Shape)]) -> Before {
         let cluster: MailCluster = serde_yaml::from_str(
             "{apiVersion: quorumail.io/v1alpha1, kind: MailCluster, metadata: {name: mc}, spec: {}}",
@@ -424,7 +425,7 @@ mod tests {
         let five = Shape::founded(5);
         let shrinks = Shape { generation: 2, staying: 3, ..five };
         let shrunk = Shape { generation: 3, running: 3, ..shrinks };
-        // The operator ended before it had noted the newest one everywhere.
+        // The operator died before it had recorded the newest list on all claims.
         let before = noted(&[(0, shrinks), (1, shrinks), (2, five), (3, five), (4, five)]);
         assert_eq!(before.nodes(3), (shrinks, vec!["west".to_owned()]));
         assert_eq!(before.nodes(1).0, shrinks, "those beyond what is asked for hold replicas as well");

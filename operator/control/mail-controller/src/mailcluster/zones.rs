@@ -1,8 +1,8 @@
-//! In which zone each mailnode is, told by the Kubernetes node that its pod runs on. What decides is pure.
+//! Determines each mailnode's zone from the Kubernetes node that its pod runs on. The decisions are pure.
 //!
-//! A pod cannot read labels of its node, so the operator tells the mailnodes, as a part of the list of nodes: they spread the
-//! replicas of each partition over zones. A zone that is not known, as of a pod that is not scheduled, stays as it was. Where zones
-//! tell no mailnodes apart, and some share a Kubernetes node, its name goes with the zone.
+//! A pod cannot read its node's labels, so the operator sends the zones to the mailnodes in the node list, and they
+//! spread each partition's replicas over the zones. An unknown zone, as of an unscheduled pod, keeps its last value. If
+//! all mailnodes are in one zone and some share a Kubernetes node, the node's name is appended to the zone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +19,8 @@ use super::{anti_affinity::Places, objects::REPLICAS};
 /// Label of Kubernetes nodes that names the zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
-/// The zones of the Kubernetes nodes that pods run on; those without the label, and those that may not be read, are left out.
-/// Reads nothing but the metadata of these nodes, and nothing without `nodes`.
+/// The zones of the Kubernetes nodes that pods run on; those without the label, and those that may not be read, are
+/// left out. Reads nothing but the metadata of these nodes, and nothing without `nodes`.
 pub async fn of_hosts(nodes: Option<&Api<Node>>, pods: &[Pod]) -> BTreeMap<String, String> {
     let Some(nodes) = nodes else { return BTreeMap::new() };
     let hosts: BTreeSet<&str> =
@@ -33,14 +33,14 @@ pub async fn of_hosts(nodes: Option<&Api<Node>>, pods: &[Pod]) -> BTreeMap<Strin
                 zones.extend(zone.map(|zone| (host.to_owned(), zone)));
             }
             Ok(None) => {}
-            // Without the right to it replicas are spread over nodes only.
+            // Without that permission, replicas are spread over nodes only.
             Err(error) => tracing::debug!(%error, host, "failed to read the zone of a Kubernetes node"),
         }
     }
     zones
 }
 
-/// The zone of each mailnode, in the order of their numbers: by where its pod runs, else as it was before, else empty.
+/// The zone of each mailnode, in order: that of its pod's node, or else its previous one, or else empty.
 pub fn of_mailnodes(
     running: u64,
     places: &Places,
@@ -53,9 +53,10 @@ pub fn of_mailnodes(
         .collect()
 }
 
-/// The zones, each with the Kubernetes node after a slash where only that tells mailnodes apart: replicas of a partition then go to
-/// different ones. With no more mailnodes than replicas there is nothing to choose. It begins, and follows pods to other nodes, only when
-/// replicas have not been apart for long (`lasts`); until then it stays as it was.
+/// Appends a slash and the Kubernetes node to each zone if only the nodes distinguish the mailnodes, so that a
+/// partition's replicas go to different nodes. With no more mailnodes than replicas, there is no choice to make. The
+/// suffixes are added or updated only once replicas have long shared a node (`lasts`); until then they stay as they
+/// were.
 pub fn with_hosts(zones: Vec<String>, places: &Places, before: &[String], lasts: bool) -> Vec<String> {
     let host = |number: u64| places.get(&number).map(String::as_str);
     let hosts: Option<BTreeSet<&str>> = (0u64..).zip(&zones).map(|(number, _)| host(number)).collect();
@@ -76,8 +77,8 @@ fn at(zones: &[String], number: u64) -> String {
     usize::try_from(number).ok().and_then(|number| zones.get(number)).cloned().unwrap_or_default()
 }
 
-/// The list of nodes that the mailnodes are to have: `next` with the zones as they are. `known` is the one that they have. Zones alone
-/// make a new list only when nothing moves: a new cluster founds its partitions first.
+/// The node list for the mailnodes: `next` with the current zones. `known` is the list that they have. A change of
+/// zones alone creates a new list only while no replica moves, so a new cluster founds its partitions first.
 pub fn told(
     known: (Shape, &[String]),
     next: Shape,
