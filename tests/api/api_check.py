@@ -24,8 +24,6 @@ RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format=json --d
 # The keys of rustdoc's JSON under which a number, or each number of a list, is the id of an item.
 ID_KEYS = {"id", "parent", "items", "fields", "tuple", "variants", "impls", "implementations"}
 Json = dict[str, Any]
-# By crate and struct: the fields that it may gain since the last release. The changelog names them.
-ADDED_FIELDS: dict[tuple[str, str], set[str]] = {}
 
 
 def document(workspace: Path, target: Path) -> list[Path]:
@@ -77,10 +75,6 @@ def add_crate(linked: Json, crate: Json, members: set[str], ids: dict[Hashable, 
 
     # Instances of blanket impls make up most of the JSON, and follow from the other impls.
     dropped = {item["id"] for item in crate["index"].values() if item["inner"].get("impl", {}).get("blanket_impl")}
-    for item in crate["index"].values():
-        if "struct" in item["inner"] and (added := ADDED_FIELDS.get((name, item["name"]))):
-            fields = item["inner"]["struct"]["kind"]["plain"]["fields"]
-            dropped.update(field for field in fields if crate["index"][str(field)]["name"] in added)
     for item in crate["index"].values():
         if item["id"] not in dropped and (item["crate_id"] == 0 or new_id(item["id"]) not in linked["index"]):
             copy = renumber(item | {"docs": None, "links": {}, "crate_id": crate_id(item["crate_id"])}, new_id, dropped)

@@ -12,6 +12,7 @@ mod private {
     impl Record { pub fn check(&self) {} }
 }
 pub use private::Record;
+#[non_exhaustive] pub struct Growing { pub size: u32 }
 pub mod kinds { pub enum Kind { Plain, Pair(u8, u8) } }
 pub trait Store { fn get(&self); }
 pub fn open() {}
@@ -40,7 +41,7 @@ def released(tmp_path):
     return tmp_path, tree, tmp_path / "target"
 
 
-@pytest.mark.parametrize("names", ["*", "{Record, kinds, Store, open, LIMIT}"])
+@pytest.mark.parametrize("names", ["*", "{Record, Growing, kinds, Store, open, LIMIT}"])
 def test_items_may_move_if_they_are_reexported(released, tmp_path, names):
     write(tmp_path, "0.3.0", high=f"pub use low::{names}; pub fn added() {{}}", low=ITEMS)
     assert api_check.check(*released) == 0
@@ -58,14 +59,13 @@ def test_breaks_in_moved_items_fail_although_the_version_permits_them(released, 
     source = ITEMS
     for old, new in breaks.values():
         source = source.replace(old, new)
-    write(tmp_path, "0.3.0", high="pub use low::{Record, kinds, Store, open};", low=source)
+    write(tmp_path, "0.3.0", high="pub use low::{Record, Growing, kinds, Store, open};", low=source)
     assert api_check.check(*released) != 0
     report = capfd.readouterr().out
     assert [lint for lint in [*breaks, "pub_module_level_const_missing"] if lint not in report] == []
 
 
-@pytest.mark.parametrize(("field", "is_accepted"), [("listed", True), ("other", False)])
-def test_a_struct_may_gain_only_the_listed_fields(released, tmp_path, monkeypatch, field, is_accepted):
-    monkeypatch.setattr(api_check, "ADDED_FIELDS", {("high", "Record"): {"listed"}})
-    write(tmp_path, "0.3.0", high=ITEMS.replace("pub id: u32", f"pub id: u32, pub {field}: u32"))
+@pytest.mark.parametrize(("struct", "is_accepted"), [("Growing", True), ("Record", False)])
+def test_only_a_non_exhaustive_struct_may_gain_a_field(released, tmp_path, struct, is_accepted):
+    write(tmp_path, "0.3.0", high=ITEMS.replace(f"struct {struct} {{", f"struct {struct} {{ pub more: u32,"))
     assert (api_check.check(*released) == 0) == is_accepted
