@@ -6,12 +6,15 @@ use quorumail_access::groups::Groups;
 use quorumail_backup::{Cluster, Repository};
 use quorumail_consensus::GroupId;
 use quorumail_maintenance::{archiver::Archiver, digests, history};
-use quorumail_proto::admin::{
-    BodyHashes, BodyOwners, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
-    GetGroupHistoryRequest, GetGroupHistoryResponse, HistoryFork, HistoryStatus, ListBodyHashesRequest,
-    ListBodyOwnersRequest, MarkGroupRequest, MarkGroupResponse, RepairBodyRequest, RepairBodyResponse,
-    ReserveAccountIdsRequest, ReserveAccountIdsResponse,
-    verification_server::{Verification, VerificationServer},
+use quorumail_proto::{
+    admin::{
+        BodyHashes, BodyOwners, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
+        GetGroupHistoryRequest, GetGroupHistoryResponse, HistoryFork, HistoryStatus, ListBodyHashesRequest,
+        ListBodyOwnersRequest, MarkGroupRequest, MarkGroupResponse, RepairBodyRequest, RepairBodyResponse,
+        ReserveAccountIdsRequest, ReserveAccountIdsResponse,
+        verification_server::{Verification, VerificationServer},
+    },
+    message,
 };
 use quorumail_store::{
     BodyId, HISTORY_LEVEL, HistoryStep, MailboxId, MarkWatch, ReservedId, Store, StoreError,
@@ -108,11 +111,11 @@ async fn digest(
     let report = digests::examine(&store, request.group, capture, request.read_bodies)
         .await
         .map_err(Status::data_loss)?;
-    Ok(DigestGroupProgress {
+    Ok(message!(DigestGroupProgress {
         digest: report.digest.encode(),
         repaired_bodies: report.repaired,
         bad_bodies: report.bad.into_iter().map(|body| body.0).collect(),
-    })
+    }))
 }
 
 #[tonic::async_trait]
@@ -123,7 +126,7 @@ impl Verification for VerificationService {
         &self,
         request: Request<CheckHistoryRequest>,
     ) -> Result<Response<HistoryStatus>, Status> {
-        let CheckHistoryRequest { repository: given, abandon } = request.into_inner();
+        let CheckHistoryRequest { repository: given, abandon, .. } = request.into_inner();
         let mut opened = None;
         if let Some(given) = given {
             let repository = Repository::open(backup::repository(Some(given))?).await;
@@ -140,14 +143,16 @@ impl Verification for VerificationService {
         }
         self.groups.directory_is_current().await.map_err(unreadable)?;
         let directory = self.groups.directory();
-        let fork = directory.fork().map(|fork| HistoryFork {
-            predecessor: Cluster::uid_of(&self.cluster, fork.predecessor.0),
-            found_at: fork.at.0,
-            renewed: fork.is_renewed,
+        let fork = directory.fork().map(|fork| {
+            message!(HistoryFork {
+                predecessor: Cluster::uid_of(&self.cluster, fork.predecessor.0),
+                found_at: fork.at.0,
+                renewed: fork.is_renewed,
+            })
         });
         let cluster = Cluster::uid_of(&self.cluster, directory.founding().map_or(0, |founding| founding.0));
         let (archive_location, archive_repository) = self.archiver.destination().unwrap_or_default();
-        Ok(Response::new(HistoryStatus { cluster, fork, archive_location, archive_repository }))
+        Ok(Response::new(message!(HistoryStatus { cluster, fork, archive_location, archive_repository })))
     }
 
     async fn get_group_history(
@@ -155,7 +160,8 @@ impl Verification for VerificationService {
         request: Request<GetGroupHistoryRequest>,
     ) -> Result<Response<GetGroupHistoryResponse>, Status> {
         let history = history::read(&self.groups, self.group(request.into_inner().group)?).await;
-        Ok(Response::new(GetGroupHistoryResponse { history: history.map_err(Status::unavailable)?.encode() }))
+        let history = history.map_err(Status::unavailable)?.encode();
+        Ok(Response::new(message!(GetGroupHistoryResponse { history })))
     }
 
     async fn digest_group(
@@ -196,19 +202,19 @@ impl Verification for VerificationService {
         request: Request<MarkGroupRequest>,
     ) -> Result<Response<MarkGroupResponse>, Status> {
         self.require_level("a verification")?;
-        let MarkGroupRequest { group, mark } = request.into_inner();
+        let MarkGroupRequest { group, mark, .. } = request.into_inner();
         let step = HistoryStep::Mark { id: mark_id(&mark)? };
         history::propose(&self.groups, self.group(group)?, step).await.map_err(failed)?;
-        Ok(Response::new(MarkGroupResponse {}))
+        Ok(Response::new(MarkGroupResponse::default()))
     }
 
     async fn list_body_hashes(
         &self,
         request: Request<ListBodyHashesRequest>,
     ) -> Result<Response<BodyHashes>, Status> {
-        let ListBodyHashesRequest { group, from } = request.into_inner();
+        let ListBodyHashesRequest { group, from, .. } = request.into_inner();
         let page = self.read(group, move |store| store.body_hashes(group, BodyId(from))).await?;
-        let mut reply = BodyHashes { next: page.next.map(|next| next.0), ..BodyHashes::default() };
+        let mut reply = message!(BodyHashes { next: page.next.map(|next| next.0) });
         for (id, _, hash) in page.bodies {
             if let Some(hash) = hash {
                 reply.bodies.push(id.0);
@@ -222,22 +228,23 @@ impl Verification for VerificationService {
         &self,
         request: Request<ListBodyOwnersRequest>,
     ) -> Result<Response<BodyOwners>, Status> {
-        let ListBodyOwnersRequest { group, bodies } = request.into_inner();
+        let ListBodyOwnersRequest { group, bodies, .. } = request.into_inner();
         let bodies = bodies.into_iter().map(BodyId).collect();
         let owners = self.read(group, move |store| store.body_owners(group, &bodies)).await?;
-        Ok(Response::new(BodyOwners { mailboxes: owners.into_iter().map(|mailbox| mailbox.0).collect() }))
+        let mailboxes = owners.into_iter().map(|mailbox| mailbox.0).collect();
+        Ok(Response::new(message!(BodyOwners { mailboxes })))
     }
 
     async fn repair_body(
         &self,
         request: Request<RepairBodyRequest>,
     ) -> Result<Response<RepairBodyResponse>, Status> {
-        let RepairBodyRequest { group, body, content } = request.into_inner();
+        let RepairBodyRequest { group, body, content, .. } = request.into_inner();
         let repair = move |store: &Store| store.replace_body(group, BodyId(body), content.into());
         if !self.read(group, repair).await? {
             return Err(Status::failed_precondition("this replica has no local body with that hash"));
         }
-        Ok(Response::new(RepairBodyResponse {}))
+        Ok(Response::new(RepairBodyResponse::default()))
     }
 
     async fn reserve_account_ids(
@@ -254,6 +261,6 @@ impl Verification for VerificationService {
         history::propose(&self.groups, GroupId(0), HistoryStep::ReserveIds { accounts })
             .await
             .map_err(failed)?;
-        Ok(Response::new(ReserveAccountIdsResponse {}))
+        Ok(Response::new(ReserveAccountIdsResponse::default()))
     }
 }

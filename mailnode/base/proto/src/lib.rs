@@ -22,6 +22,18 @@ mod settings;
 
 pub use settings::MailboxSettings;
 
+/// A struct literal for a `#[non_exhaustive]` message. Fields that are not named have their defaults.
+#[macro_export]
+macro_rules! message {
+    (@value $field:ident) => { $field };
+    (@value $field:ident $value:expr) => { $value };
+    ($type:ident { $($field:ident $(: $value:expr)?),+ $(,)? }) => {{
+        let mut message = $type::default();
+        $(message.$field = $crate::message!(@value $field $($value)?);)+
+        message
+    }};
+}
+
 impl admin::ExportMailboxRequest {
     /// The entry of `folders` that adds the recoverable messages. No folder can have this name.
     pub const DELETED: &str = "/deleted";

@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use quorumail_proto::admin::{
-    BackupRepository, BodyHashes, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
-    GetGroupHistoryRequest, HistoryStatus, ListBodyHashesRequest, ListBodyOwnersRequest, MarkGroupRequest,
-    RepairBodyRequest, ReserveAccountIdsRequest, verification_client::VerificationClient,
+use quorumail_proto::{
+    admin::{
+        BackupRepository, BodyHashes, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
+        GetGroupHistoryRequest, HistoryStatus, ListBodyHashesRequest, ListBodyOwnersRequest,
+        MarkGroupRequest, RepairBodyRequest, ReserveAccountIdsRequest,
+        verification_client::VerificationClient,
+    },
+    message,
 };
 use tonic::{Code, Response, Status, Streaming, transport::Channel};
 
@@ -59,7 +63,7 @@ impl AdminClient {
         &self,
         repository: Option<BackupRepository>,
     ) -> Result<Option<HistoryStatus>, AdminError> {
-        match self.check_history(CheckHistoryRequest { repository, abandon: String::new() }).await {
+        match self.check_history(message!(CheckHistoryRequest { repository })).await {
             Err(AdminError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
             answer => answer.map(Some),
         }
@@ -71,7 +75,7 @@ impl AdminClient {
         uid: &str,
         repository: Option<BackupRepository>,
     ) -> Result<HistoryStatus, AdminError> {
-        self.check_history(CheckHistoryRequest { repository, abandon: uid.to_owned() }).await
+        self.check_history(message!(CheckHistoryRequest { repository, abandon: uid.to_owned() })).await
     }
 
     async fn check_history(&self, request: CheckHistoryRequest) -> Result<HistoryStatus, AdminError> {
@@ -96,7 +100,9 @@ impl AdminClient {
     pub async fn group_history(&self, group: u32) -> Result<Vec<u8>, AdminError> {
         let answer = self.any_node(READ_DEADLINE, |node, deadline| {
             let mut node = client(node);
-            async move { node.get_group_history(timed(GetGroupHistoryRequest { group }, deadline)).await }
+            async move {
+                node.get_group_history(timed(message!(GetGroupHistoryRequest { group }), deadline)).await
+            }
         });
         Ok(answer.await?.1.history)
     }
@@ -119,7 +125,8 @@ impl AdminClient {
     /// Appends a mark to a group's log.
     pub async fn mark_group(&self, group: u32, mark: &[u8]) -> Result<(), AdminError> {
         let answer = self.any_node(WRITE_DEADLINE, |node, deadline| {
-            let (mut node, request) = (client(node), MarkGroupRequest { group, mark: mark.to_vec() });
+            let (mut node, request) =
+                (client(node), message!(MarkGroupRequest { group, mark: mark.to_vec() }));
             async move { node.mark_group(timed(request, deadline)).await }
         });
         answer.await.map(drop)
@@ -128,7 +135,7 @@ impl AdminClient {
     /// Reserves ids for the mailboxes that will be created at these addresses. A cluster below format level 5 cannot,
     /// and gives them new ids.
     pub async fn reserve_account_ids(&self, addresses: &[(u64, String)]) -> Result<(), AdminError> {
-        let request = ReserveAccountIdsRequest { addresses: addresses.iter().cloned().collect() };
+        let request = message!(ReserveAccountIdsRequest { addresses: addresses.iter().cloned().collect() });
         let answer = self.any_node(WRITE_DEADLINE, |node, deadline| {
             let (mut node, request) = (client(node), request.clone());
             async move { node.reserve_account_ids(timed(request, deadline)).await }
@@ -141,7 +148,7 @@ impl AdminClient {
 
     /// A page of the hashes in one node's replica.
     pub async fn body_hashes(&self, node: usize, group: u32, from: u64) -> Result<BodyHashes, AdminError> {
-        let request = ListBodyHashesRequest { group, from };
+        let request = message!(ListBodyHashesRequest { group, from });
         self.verification_call(node, WRITE_DEADLINE, |mut node| async move {
             node.list_body_hashes(request).await
         })
@@ -155,7 +162,7 @@ impl AdminClient {
         group: u32,
         bodies: Vec<u64>,
     ) -> Result<Vec<u64>, AdminError> {
-        let request = ListBodyOwnersRequest { group, bodies };
+        let request = message!(ListBodyOwnersRequest { group, bodies });
         let call = self.verification_call(node, SCAN_DEADLINE, |mut node| async move {
             node.list_body_owners(request).await
         });

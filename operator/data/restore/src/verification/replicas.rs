@@ -8,7 +8,10 @@ use quorumail_client::{
     admin::AdminError,
     proofs::{CopyKind, CopyProof, Verdict},
 };
-use quorumail_proto::admin::{ClusterStatus, DigestGroupProgress, DigestGroupRequest, RepairBodyRequest};
+use quorumail_proto::{
+    admin::{ClusterStatus, DigestGroupProgress, DigestGroupRequest, RepairBodyRequest},
+    message,
+};
 use quorumail_store::{BodyHash, BodyId, StateDigest};
 
 use super::{Evidence, Reference, References, Run};
@@ -80,7 +83,8 @@ async fn digest_once(
     (group, read_bodies): (u32, bool),
     voters: &[usize],
 ) -> Result<Reports, AdminError> {
-    let request = DigestGroupRequest { group, mark: rand::random::<[u8; 16]>().to_vec(), read_bodies };
+    let request =
+        message!(DigestGroupRequest { group, mark: rand::random::<[u8; 16]>().to_vec(), read_bodies });
     let watches: Vec<_> = voters.iter().map(|node| run.admin.digest_group(*node, request.clone())).collect();
     let watches = join_all(watches).await;
     run.admin.mark_group(group, &request.mark).await?;
@@ -105,7 +109,7 @@ async fn repair(run: &Run<'_>, group: u32, backup: &Examination, reports: &mut R
         for body in std::mem::take(&mut found.bad_bodies) {
             let repaired = match backup.body(group, BodyId(body)).await {
                 Ok(Some(content)) => {
-                    let request = RepairBodyRequest { group, body, content: content.into() };
+                    let request = message!(RepairBodyRequest { group, body, content: content.into() });
                     run.admin.repair_body(*node, request).await.map_err(|error| error.to_string())
                 }
                 Ok(None) => Err("the repository lacks it".to_owned()),
