@@ -35,6 +35,7 @@ use quorumail_admin::{
     changes::{self, ChangeService},
     collections::CollectionService,
     desk::DeskService,
+    extension::ExtensionService,
     growth::GrowthService,
     inspect::InspectService,
     mailbox_data::MailboxDataService,
@@ -396,6 +397,7 @@ impl Node {
             service.add_service(RetainedMailService::server(Arc::clone(&groups), Arc::clone(&disk)));
         let service = service.add_service(GrowthService::server(Arc::clone(&groups)));
         let service = service.add_service(RenameService::server(Arc::clone(&groups)));
+        let service = service.add_service(ExtensionService::server(Arc::clone(&groups)));
         let service = service.add_service(ReportService::server(Arc::clone(&groups)));
         let service = service.add_service(ChangeService::server(Arc::clone(&groups), rest.clone()));
         let watchers = Watchers::start(&groups.store, rest.clone());

@@ -17,8 +17,8 @@ use quorumail_message::{Address, AddressError, Domain, list::MAX_LIST_LOCAL};
 use quorumail_proto::{
     MailboxSettings,
     admin::{
-        self, DirectoryChange, DirectoryEntry, DirectoryResult, DomainEntry, ListEntry, MailboxEntry,
-        directory_change::Change, directory_entry::Entry, directory_result::Code,
+        self, DirectoryChange, DirectoryEntry, DirectoryResult, DomainEntry, ExtendedChange, ListEntry,
+        MailboxEntry, directory_change::Change, directory_entry::Entry, directory_result::Code,
     },
 };
 use quorumail_settings::{
@@ -44,7 +44,7 @@ struct Planned {
     op: Op,
     /// The settings of a mailbox that go into the extension of its record.
     remainder: MailboxSettings,
-    /// The extension of a domain's record.
+    /// The rest of the record's extension: a domain's legacy route, and the additional settings.
     extension: Vec<u8>,
     /// Names it touches: changes that share one are made one after the other.
     touches: Vec<String>,
@@ -53,7 +53,7 @@ struct Planned {
 }
 
 /// Applies the changes; as if in order, though those that do not touch the same names go together.
-pub(crate) async fn apply(groups: &Groups, changes: Vec<DirectoryChange>) -> Vec<DirectoryResult> {
+pub(crate) async fn apply(groups: &Groups, changes: Vec<ExtendedChange>) -> Vec<DirectoryResult> {
     if let Err(failure) = groups.founding(TIMEOUT).await {
         return vec![result(Code::Unavailable, failure.to_string(), 0); changes.len()];
     }
@@ -61,10 +61,17 @@ pub(crate) async fn apply(groups: &Groups, changes: Vec<DirectoryChange>) -> Vec
     let mut results: Vec<Option<DirectoryResult>> = vec![None; changes.len()];
     let mut round: Vec<(usize, Planned)> = Vec::new();
     let mut touched: HashSet<String> = HashSet::new();
-    for (index, change) in changes.into_iter().enumerate() {
-        match plan(change, now, groups.partition_count()) {
+    let mut held_back = Vec::new();
+    for (index, mut change) in changes.into_iter().enumerate() {
+        let validity = change.validate();
+        if change.hold_back(groups.consensus.level()) {
+            held_back.push(index);
+        }
+        let ExtendedChange { change, extension, .. } = change;
+        match validity.and_then(|()| plan(change.unwrap_or_default(), now, groups.partition_count())) {
             Err(reason) => results[index] = Some(result(Code::Invalid, reason, 0)),
-            Ok(planned) => {
+            Ok(mut planned) => {
+                planned.extension.extend(extension);
                 let waits = round.first().is_some_and(|(_, first)| first.domains != planned.domains)
                     || planned.touches.iter().any(|name| touched.contains(name));
                 if waits {
@@ -77,7 +84,10 @@ pub(crate) async fn apply(groups: &Groups, changes: Vec<DirectoryChange>) -> Vec
         }
     }
     make(groups, round, &mut results).await;
-    results.into_iter().map(|result| result.expect("every change has been planned or refused")).collect()
+    let mut results: Vec<DirectoryResult> =
+        results.into_iter().map(|result| result.expect("every change has been planned or refused")).collect();
+    held_back.into_iter().for_each(|index| results[index].report_held_back());
+    results
 }
 
 /// Makes changes that do not depend on each other.
@@ -106,7 +116,7 @@ async fn make_one(
     if level < ACCOUNTS_LEVEL && !std::mem::take(&mut extension).is_empty() {
         lacks = Some("legacyRoute takes effect");
     }
-    extension.extend(remainder.to_extension());
+    let extension = [remainder.to_extension(), extension].concat();
     let made = propose(groups, op, &extension, remainder.legal_hold).await;
     match lacks {
         Some(start) if made.code() == Code::Ok => not_yet(start, made.partition),
@@ -392,10 +402,9 @@ pub(crate) fn list(directory: &Directory) -> Vec<DirectoryEntry> {
         *counts.entry(mailbox.address.domain()).or_default() += 1;
     }
     let domains = directory.domains().into_iter().map(|record| {
-        let route = directory.declared_legacy_route(&record.domain).as_deref().map(legacy_route::to_proto);
-        let extension = legacy_route::to_extension(route).unwrap_or_default();
-        let lacks_route = MailboxSettings::lacks_extension(&record.revision, &extension);
-        let outdated = if lacks_route || filter_policy::was_dropped(&record.revision, &record.filters) {
+        let extension = directory.domain_extension(&record.domain);
+        let lacks_extension = MailboxSettings::lacks_extension(&record.revision, &extension);
+        let outdated = if lacks_extension || filter_policy::was_dropped(&record.revision, &record.filters) {
             "-"
         } else {
             ""
@@ -419,9 +428,11 @@ pub(crate) fn list(directory: &Directory) -> Vec<DirectoryEntry> {
     });
     let lists = directory.lists();
     let lists = lists.iter().map(|record| {
+        let extension = directory.list_extension(record.id);
+        let outdated = if MailboxSettings::lacks_extension(&record.revision, &extension) { "-" } else { "" };
         Entry::List(ListEntry {
             address: record.address.to_string(),
-            revision: record.revision.clone(),
+            revision: format!("{}{outdated}", record.revision),
             partition: record.partition.0,
         })
     });

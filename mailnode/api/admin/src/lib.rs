@@ -13,6 +13,7 @@ pub mod desk;
 mod directory;
 mod export;
 mod export_deleted;
+pub mod extension;
 pub mod growth;
 mod import;
 pub mod inspect;
@@ -170,7 +171,8 @@ impl Admin for AdminService {
         &self,
         request: Request<ApplyDirectoryRequest>,
     ) -> Result<Response<ApplyDirectoryResponse>, Status> {
-        let results = directory::apply(&self.groups, request.into_inner().changes).await;
+        let changes = request.into_inner().changes.into_iter().map(Into::into).collect();
+        let results = directory::apply(&self.groups, changes).await;
         Ok(Response::new(ApplyDirectoryResponse { results }))
     }
 

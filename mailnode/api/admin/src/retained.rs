@@ -33,13 +33,43 @@ impl RetainedMailService {
     pub fn server(groups: Arc<Groups>, disk: Arc<Disk>) -> RetainedMailServer<Self> {
         RetainedMailServer::new(Self { groups, disk }).max_decoding_message_size(MAX_REQUEST)
     }
+}
 
-    fn require_level(&self) -> Result<(), Status> {
-        if self.groups.consensus.level() < ACCOUNTS_LEVEL {
-            return Err(Status::unimplemented(format!("this restore needs format level {ACCOUNTS_LEVEL}")));
-        }
-        Ok(())
+fn require_level(groups: &Groups) -> Result<(), Status> {
+    if groups.consensus.level() < ACCOUNTS_LEVEL {
+        return Err(Status::unimplemented(format!("this restore needs format level {ACCOUNTS_LEVEL}")));
     }
+    Ok(())
+}
+
+/// Creates an empty mailbox in the deleted state, with its encoded `additional` settings.
+pub(crate) async fn restore_mailbox(
+    groups: &Groups,
+    request: RestoreDeletedMailboxRequest,
+    additional: Vec<u8>,
+) -> Result<Response<RestoreDeletedMailboxResponse>, Status> {
+    require_level(groups)?;
+    let settings = request.mailbox.unwrap_or_default();
+    let (record, _, remainder) = quorumail_settings::split(settings).map_err(Status::invalid_argument)?;
+    let operation = Operation::RestoreDeletedMailbox {
+        identity: parse_identity(&request.identity)?,
+        record,
+        extension: [remainder.to_extension(), additional].concat().into(),
+        partitions: groups.partition_count(),
+        deleted_at: Timestamp(request.deleted_at),
+        purge_at: Timestamp(request.purge_at),
+    };
+    groups.founding(TIMEOUT).await.map_err(failed)?;
+    let applied = groups.execute(DIRECTORY, groups::random_command(), operation, Bytes::new(), TIMEOUT);
+    let Applied::Mailbox { id, partition } = applied.await.map_err(failed)? else {
+        return Ok(Response::new(RestoreDeletedMailboxResponse::default()));
+    };
+    groups.directory_is_current().await.map_err(unreadable)?;
+    if groups.directory().has_legal_hold(id) {
+        place_hold(groups, id, partition).await.map_err(failed)?;
+    }
+    let target = mailbox::retained(groups, id).map(|record| format!("{}#{}", record.address, id.0));
+    Ok(Response::new(RestoreDeletedMailboxResponse { target: target.unwrap_or_default() }))
 }
 
 /// Copies a hold of the directory to the mailbox's partition. Only the janitor lifts it there.
@@ -84,36 +114,14 @@ impl RetainedMail for RetainedMailService {
         &self,
         request: Request<RestoreDeletedMailboxRequest>,
     ) -> Result<Response<RestoreDeletedMailboxResponse>, Status> {
-        self.require_level()?;
-        let (groups, request) = (&self.groups, request.into_inner());
-        let settings = request.mailbox.unwrap_or_default();
-        let (record, _, remainder) = quorumail_settings::split(settings).map_err(Status::invalid_argument)?;
-        let operation = Operation::RestoreDeletedMailbox {
-            identity: parse_identity(&request.identity)?,
-            record,
-            extension: remainder.to_extension().into(),
-            partitions: groups.partition_count(),
-            deleted_at: Timestamp(request.deleted_at),
-            purge_at: Timestamp(request.purge_at),
-        };
-        groups.founding(TIMEOUT).await.map_err(failed)?;
-        let applied = groups.execute(DIRECTORY, groups::random_command(), operation, Bytes::new(), TIMEOUT);
-        let Applied::Mailbox { id, partition } = applied.await.map_err(failed)? else {
-            return Ok(Response::new(RestoreDeletedMailboxResponse::default()));
-        };
-        groups.directory_is_current().await.map_err(unreadable)?;
-        if groups.directory().has_legal_hold(id) {
-            place_hold(groups, id, partition).await.map_err(failed)?;
-        }
-        let target = mailbox::retained(groups, id).map(|record| format!("{}#{}", record.address, id.0));
-        Ok(Response::new(RestoreDeletedMailboxResponse { target: target.unwrap_or_default() }))
+        restore_mailbox(&self.groups, request.into_inner(), Vec::new()).await
     }
 
     async fn restore_deleted_message(
         &self,
         request: Request<Streaming<DeletedMessagePiece>>,
     ) -> Result<Response<RestoreDeletedMessageResponse>, Status> {
-        self.require_level()?;
+        require_level(&self.groups)?;
         if self.disk.is_nearly_full() {
             return Err(Status::unavailable("the disk of this node is nearly full; free some space"));
         }

@@ -17,6 +17,7 @@ pub mod trace {
     tonic::include_proto!("quorumail.trace.v1");
 }
 
+pub mod extension;
 mod secret;
 mod settings;
 

@@ -2,10 +2,10 @@
 
 use prost::Message as _;
 
-/// All settings of a mailbox. It gains fields, so build it with `..Default::default()`.
+/// The settings of a mailbox up to version 0.3.0. Later ones are in [`MailboxExtension`](crate::admin::MailboxExtension).
 ///
 /// `DesiredMailbox` and `MailboxRecord` have a fixed set of fields. Each takes those out of this value and keeps the
-/// remainder, encoded, as its *extension*. A new setting therefore passes through both without being named.
+/// remainder, encoded, as its *extension*.
 pub type MailboxSettings = crate::admin::Mailbox;
 
 const EXTENSION_MARK: &str = "+ext";

@@ -10,6 +10,7 @@ mod corruption;
 mod demotion;
 mod disk;
 mod empty_volumes;
+mod extensions;
 mod fetch;
 mod forgery;
 mod imap_model;

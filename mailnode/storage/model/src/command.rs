@@ -60,12 +60,15 @@ impl Command {
         frame(tagged_format(level), &tagged::encode_head(self), &self.body)
     }
 
-    /// Like [`Command::encode_at`], with an [extension](tagged::Lossless::extension) of the mailbox or domain that it
-    /// puts. It is omitted from other commands and below [`TAGGED_LEVEL`].
+    /// Like [`Command::encode_at`], with an [extension](tagged::Lossless::extension) of the mailbox, domain or list
+    /// that it puts. It is omitted from other commands and below [`TAGGED_LEVEL`].
     pub fn encode_extended(&self, level: u32, extension: &[u8]) -> Bytes {
         let has_record = matches!(
             self.op,
-            Op::PutSigningDomain { .. } | Op::PutMailbox { .. } | Op::PutForwardingMailbox { .. }
+            Op::PutSigningDomain { .. }
+                | Op::PutMailbox { .. }
+                | Op::PutForwardingMailbox { .. }
+                | Op::PutArchivedList { .. }
         );
         if extension.is_empty() || !has_record || level < TAGGED_LEVEL {
             return self.encode_at(level);

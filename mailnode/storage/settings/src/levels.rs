@@ -1,5 +1,7 @@
 //! Settings in a cluster with older nodes. A mailbox that lacks a setting gets a `-` after its revision, which then
 //! differs from the desired one, so that the operator puts the mailbox again.
+//!
+//! [Additional settings](quorumail_proto::extension) need no rule here: their field numbers state their levels.
 
 use quorumail_model::{ACCOUNTS_LEVEL, MAILBOX_DATA_LEVEL, MailboxRecord, Revision, TAGGED_LEVEL};
 use quorumail_proto::MailboxSettings;

@@ -207,7 +207,7 @@ pub(crate) fn put_list(
     if let Some(archive) = archive {
         put_archive(txn, record.id, archive);
     }
-    tell(txn, DirectoryChange::List(record.id, Some(Arc::new(record.into_inner()))));
+    tell(txn, DirectoryChange::List(record.id, Some(Box::new(record))));
     Ok(applied)
 }
 
@@ -326,7 +326,7 @@ pub(crate) fn everything<V: View>(view: &V) -> Result<Vec<DirectoryChange>, Stor
         Ok(ControlFlow::Continue(()))
     })?;
     for record in entries::all::<Lossless<ListRecord>>(view, &[keys::LIST])?.into_values() {
-        all.push(DirectoryChange::List(record.id, Some(Arc::new(record.into_inner()))));
+        all.push(DirectoryChange::List(record.id, Some(Box::new(record))));
     }
     all.extend(entries::all(view, &[keys::DELETED_LIST])?.into_values().map(retired_change));
     view.scan(&[keys::LIST_ARCHIVE], &[keys::LIST_ARCHIVE], &mut |key, _| {

@@ -86,7 +86,7 @@ pub(crate) enum DirectoryChange {
     Acl(MailboxId, Vec<AclEntry>),
     /// An owner, the key of an address that its shares name, and the mailbox that they are bound to.
     Binding(MailboxId, String, Option<MailboxId>),
-    List(ListId, Option<Arc<ListRecord>>),
+    List(ListId, Option<Box<Lossless<ListRecord>>>),
     DeletedList(ListId, Option<DeletedList>),
     /// Whether a list has an archive.
     Archive(ListId, bool),
@@ -114,6 +114,8 @@ struct Maps {
     deleted: HashMap<MailboxId, DeletedMailbox>,
     /// Only of mailboxes that have one, also of deleted ones.
     extensions: HashMap<MailboxId, Bytes>,
+    domain_extensions: HashMap<Domain, Bytes>,
+    list_extensions: HashMap<ListId, Bytes>,
     /// The live and deleted mailboxes under a legal hold, with their partitions.
     legal_holds: HashMap<MailboxId, PartitionId>,
     /// Only of mailboxes whose mail is sent on.
@@ -338,6 +340,16 @@ impl Directory {
     /// The [extension](crate::tagged::Lossless::extension) of a live or deleted mailbox; empty if it has none.
     pub fn extension(&self, mailbox: MailboxId) -> Bytes {
         self.0.read().extensions.get(&mailbox).cloned().unwrap_or_default()
+    }
+
+    /// As [`Self::extension`], of a domain by its own name.
+    pub fn domain_extension(&self, domain: &Domain) -> Bytes {
+        self.0.read().domain_extensions.get(domain).cloned().unwrap_or_default()
+    }
+
+    /// As [`Self::extension`], of a live mailing list.
+    pub fn list_extension(&self, list: ListId) -> Bytes {
+        self.0.read().list_extensions.get(&list).cloned().unwrap_or_default()
     }
 
     /// The forwarding and sender lists of a mailbox's user; `None` if the user never set any.
@@ -642,7 +654,11 @@ impl Maps {
         found(&format!("{name}@{domain}")).map(|list| (list, part))
     }
 
-    fn set_list(&mut self, id: ListId, record: Option<Arc<ListRecord>>) {
+    fn set_list(&mut self, id: ListId, record: Option<Box<Lossless<ListRecord>>>) {
+        match record.as_ref().and_then(|record| record.extension()) {
+            Some(extension) => self.list_extensions.insert(id, Bytes::copy_from_slice(extension)),
+            None => self.list_extensions.remove(&id),
+        };
         if let Some(old) = self.lists.remove(&id) {
             let key = old.address.key();
             if self.list_addresses.get(&key) == Some(&id) {
@@ -651,7 +667,7 @@ impl Maps {
         }
         if let Some(record) = record {
             self.list_addresses.insert(record.address.key(), id);
-            self.lists.insert(id, record);
+            self.lists.insert(id, Arc::new(record.into_inner()));
         }
     }
 
@@ -710,6 +726,12 @@ impl Maps {
     }
 
     fn set_domain(&mut self, domain: Domain, record: Option<Box<Lossless<DomainRecord>>>) {
+        match record.as_ref().and_then(|record| record.extension()) {
+            Some(extension) => {
+                self.domain_extensions.insert(domain.clone(), Bytes::copy_from_slice(extension))
+            }
+            None => self.domain_extensions.remove(&domain),
+        };
         match record.as_ref().and_then(|record| record.legacy_route()) {
             Some(route) => self.legacy_routes.insert(domain.clone(), Arc::new(route)),
             None => self.legacy_routes.remove(&domain),

@@ -134,7 +134,7 @@ fn move_lists(txn: &mut Txn<'_>, renamed: Renamed<'_>) -> Result<(), Stop> {
         accounts::add(txn, accounts::use_key_of(&new), 1)?;
         list.update(|list| list.address = address);
         entries::put(txn, key, &list);
-        tell(txn, DirectoryChange::List(list.id, Some(Arc::new(list.into_inner()))));
+        tell(txn, DirectoryChange::List(list.id, Some(Box::new(list))));
     }
     for (key, mut retired) in entries::all::<StoredRetiredList>(txn, &[keys::DELETED_LIST])? {
         let Some(address) = renamed(&retired.record.address) else { continue };

@@ -56,14 +56,14 @@ impl Owner {
         Self { unverified, ..self }
     }
 
-    /// The same owner, of a mailbox or domain with this [extension](Self::extension).
+    /// The same owner, of a mailbox, domain or list with this [extension](Self::extension).
     #[must_use]
     pub fn with_extension(self, extension: Vec<u8>) -> Self {
         Self { extension, ..self }
     }
 
-    /// The encoded settings that a `DesiredMailbox` or `DesiredDomain` has no fields for. They are kept here because
-    /// the owner is the only part of those released structs that can grow without breaking callers.
+    /// The encoded settings that a `DesiredMailbox`, `DesiredDomain` or `DesiredList` has no fields for. They are kept here
+    /// because the owner is the only part of those released structs that can grow without breaking callers.
     pub fn extension(&self) -> &[u8] {
         &self.extension
     }

@@ -19,17 +19,19 @@ use quorumail_proto::admin::{
     ActOnListRequest, ActOnListResponse, ActOnQueueRequest, ActOnQueueResponse, ApplyDirectoryRequest,
     ApplyDirectoryResponse, ArchiveRequest, ArchiveStatus, BackupGroupProgress, BackupGroupRequest,
     ClusterStatus, DeletedMailbox, DirectoryChange, DirectoryEntry, DirectoryResult, DomainEntry,
-    ExpectAccountsRequest, ExpectAccountsResponse, ExportItem, ExportMailboxRequest, FindImportedRequest,
-    FindImportedResponse, GetClusterStatusRequest, GetHeldPostRequest, GetHeldPostResponse, GetListsRequest,
-    GetListsResponse, GetNodeStatusRequest, GetUsageRequest, GetUsageResponse, HandOverRequest,
-    HandOverResponse, HeldPost, ImportItem, ImportResult, ListDeletedMailboxesRequest,
-    ListDeletedMailboxesResponse, ListDeletedRequest, ListDeletedResponse, ListDirectoryRequest,
-    ListQueueRequest, ListQueueResponse, MailboxEntry, NodeStatus, QueueEntry, ReconfigureRequest,
-    ReconfigureResponse, RestoreListMembersRequest, RestoreListMembersResponse, RestoreListPostRequest,
-    RestoreListPostResponse, RestoreQueueEntryRequest, RestoreQueueEntryResponse, UndeleteRequest,
-    UndeleteResponse,
+    ExpectAccountsRequest, ExpectAccountsResponse, ExportItem, ExportMailboxRequest, ExtendedChange,
+    FindImportedRequest, FindImportedResponse, GetClusterStatusRequest, GetHeldPostRequest,
+    GetHeldPostResponse, GetListsRequest, GetListsResponse, GetNodeStatusRequest, GetUsageRequest,
+    GetUsageResponse, HandOverRequest, HandOverResponse, HeldPost, ImportItem, ImportResult,
+    ListDeletedMailboxesRequest, ListDeletedMailboxesResponse, ListDeletedRequest, ListDeletedResponse,
+    ListDirectoryRequest, ListQueueRequest, ListQueueResponse, MailboxEntry, MailingList, NodeStatus,
+    QueueEntry, ReconfigureRequest, ReconfigureResponse, RestoreListMembersRequest,
+    RestoreListMembersResponse, RestoreListPostRequest, RestoreListPostResponse, RestoreQueueEntryRequest,
+    RestoreQueueEntryResponse, UndeleteRequest, UndeleteResponse,
     admin_server::{Admin, AdminServer},
+    directory_change::Change,
     directory_entry::Entry,
+    directory_result,
 };
 use tonic::{
     Code, Request, Response, Status, Streaming,
@@ -66,8 +68,15 @@ impl Admin for Node {
         &self,
         request: Request<ApplyDirectoryRequest>,
     ) -> Result<Response<ApplyDirectoryResponse>, Status> {
+        let changes = request.into_inner().changes;
+        if let [DirectoryChange { change: Some(Change::PutList(list)) }] = changes.as_slice() {
+            // The partition shows whether the revision was marked as outdated.
+            let (code, partition) = (directory_result::Code::Ok.into(), list.revision.ends_with('-').into());
+            let result = DirectoryResult { code, partition, message: String::new() };
+            return self.answer(|_| ApplyDirectoryResponse { results: vec![result] });
+        }
         // One result too few when there is more than one change.
-        let results = request.into_inner().changes.len().clamp(1, 2) - 1;
+        let results = changes.len().clamp(1, 2) - 1;
         self.answer(|_| ApplyDirectoryResponse { results: vec![DirectoryResult::default(); results] })
     }
 
@@ -351,6 +360,20 @@ async fn an_answer_that_breaks_the_contract_is_an_error() {
     let changes = vec![DirectoryChange::default(); 2];
     let error = client(&authority, &[node]).apply_directory(changes).await.unwrap_err();
     assert!(matches!(error, AdminError::Contract { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_node_without_additional_settings_gets_the_rest_and_the_put_stays_outstanding() {
+    let authority = authority();
+    let (node, _) = start(&authority, Role::Node, Ok(1)).await;
+    let client = client(&authority, &[node]);
+    let put = DirectoryChange { change: Some(Change::PutList(MailingList::default())) };
+    // Field 599, which this version does not know.
+    let extended = ExtendedChange::new(put.clone(), &[0xB8, 0x25, 1]);
+    let results = client.apply_extended(vec![extended]).await.unwrap();
+    assert_eq!((results[0].code(), results[0].partition), (directory_result::Code::NotYet, 1));
+    let results = client.apply_directory(vec![put]).await.unwrap();
+    assert_eq!((results[0].code(), results[0].partition), (directory_result::Code::Ok, 0));
 }
 
 #[tokio::test]

@@ -39,6 +39,12 @@ impl<T> Lossless<T> {
     pub fn is_tagged(&self) -> bool {
         self.tagged.is_some()
     }
+
+    /// The encoded settings that the record has no fields for, from
+    /// [`Command::encode_extended`]. The store interprets only those that have methods here.
+    pub fn extension(&self) -> Option<&[u8]> {
+        Fields::parse(self.tagged.as_ref()?).ok()?.payload(EXTENSION, WireType::LengthDelimited).ok()?
+    }
 }
 
 impl<T: Message> Lossless<T> {
@@ -64,12 +70,6 @@ impl Lossless<MailboxRecord> {
             });
         }
         Self { value: record, tagged: Some(tagged) }
-    }
-
-    /// The encoded settings that the record has no fields for, from
-    /// [`Command::encode_extended`]. The store interprets only those that have methods here.
-    pub fn extension(&self) -> Option<&[u8]> {
-        Fields::parse(self.tagged.as_ref()?).ok()?.payload(EXTENSION, WireType::LengthDelimited).ok()?
     }
 
     /// Whether the mailbox is under a legal hold.

@@ -44,7 +44,7 @@ pub(super) const RECORD: u32 = 1;
 pub(super) const KEYS: u32 = 2;
 pub(super) const FORWARDING: u32 = 3;
 
-/// The last field of an encoded `MailboxRecord`, which the struct does not have.
+/// The last field of an encoded domain, mailbox or list, which its struct does not have.
 pub(super) const EXTENSION: u32 = 64;
 
 // Directory records. Replicas store them with their unknown fields.

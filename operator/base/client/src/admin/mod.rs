@@ -8,6 +8,7 @@ mod access;
 mod accounts;
 mod backup;
 mod desk;
+mod extension;
 mod growth;
 mod import;
 mod inspect;
@@ -36,7 +37,7 @@ use std::{
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
 use quorumail_proto::admin::{
-    self, ActOnListRequest, ApplyDirectoryRequest, DirectoryChange, DirectoryResult, ExpectAccountsRequest,
+    self, ActOnListRequest, DirectoryChange, DirectoryResult, ExpectAccountsRequest, ExtendedChange,
     GetClusterStatusRequest, GetHeldPostRequest, GetHeldPostResponse, GetListsRequest, GetNodeStatusRequest,
     GetUsageRequest, HandOverRequest, ListDirectoryRequest, admin_client::AdminClient as Grpc,
     directory_entry::Entry,
@@ -194,7 +195,19 @@ impl AdminClient {
         &self,
         changes: Vec<DirectoryChange>,
     ) -> Result<Vec<DirectoryResult>, AdminError> {
-        let has_holder = |change: &DirectoryChange| matches!(&change.change, Some(admin::directory_change::Change::PutMailbox(put)) if !put.holder.is_empty());
+        self.apply_extended(changes.into_iter().map(Into::into).collect()).await
+    }
+
+    /// As [`Self::apply_directory`], with additional settings. A put that is applied without some of them, because of
+    /// an older mailnode, returns `NotYet`.
+    pub async fn apply_extended(
+        &self,
+        changes: Vec<ExtendedChange>,
+    ) -> Result<Vec<DirectoryResult>, AdminError> {
+        let has_holder = |change: &ExtendedChange| match change.released() {
+            Some(admin::directory_change::Change::PutMailbox(put)) => !put.holder.is_empty(),
+            _ => false,
+        };
         if !changes.iter().any(has_holder) || self.supports_holders().await? {
             return self.send_changes(changes).await;
         }
@@ -221,15 +234,9 @@ impl AdminClient {
         Ok(status.level >= HOLDER_LEVEL)
     }
 
-    async fn send_changes(&self, changes: Vec<DirectoryChange>) -> Result<Vec<DirectoryResult>, AdminError> {
+    async fn send_changes(&self, changes: Vec<ExtendedChange>) -> Result<Vec<DirectoryResult>, AdminError> {
         let wanted = changes.len();
-        let request = ApplyDirectoryRequest { changes };
-        let (node, answer) = self
-            .any(WRITE_DEADLINE, |mut node, deadline| {
-                let request = timed(request.clone(), deadline);
-                async move { node.apply_directory(request).await }
-            })
-            .await?;
+        let (node, answer) = self.send_extended(changes).await?;
         if answer.results.len() != wanted {
             let message = format!("{} results for {wanted} changes", answer.results.len());
             return Err(AdminError::Contract { node: self.nodes[node].address.clone(), message });
