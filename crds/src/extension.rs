@@ -2,6 +2,10 @@
 //!
 //! In YAML they are ordinary fields. In Rust they live in `#[non_exhaustive]` types that mirror the nesting of the spec
 //! or the status, and [`Extended`] reads both from the same object. They can be nested in objects, but not in lists.
+//!
+//! Most code passes the released types around. [`Extended::into_resource`] therefore moves the additional fields of the
+//! spec into the metadata in memory, where [`spec_extension`] and [`manifest`] find them. Unlike a table beside the
+//! objects, they then always belong to the same version of the object as its other fields.
 
 use std::{borrow::Cow, fmt::Debug, ops::Deref};
 
@@ -14,10 +18,14 @@ use kube::{
     },
 };
 use schemars::{JsonSchema, generate::SchemaSettings, transform::AddNullable};
-use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned, de::Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _};
 use serde_json::{Value, json};
 
-use crate::{BackupPolicy, MailCluster};
+use crate::{BackupPolicy, MailCluster, MailDomain, Mailbox, MailingList};
+
+/// The annotation that holds the additional fields of a spec in memory, as JSON. The API server refuses a key with a
+/// space, so no user can set it and no program can write it back.
+const CARRIER: &str = "spec extension";
 
 /// The additional fields of a spec or a status. All are optional.
 pub trait Fields:
@@ -53,6 +61,48 @@ pub struct Extended<K: Extensible> {
     pub spec_extension: K::SpecExtension,
     /// The additional fields of the status.
     pub status_extension: K::StatusExtension,
+}
+
+impl<K: Extensible> Extended<K> {
+    /// The released type, which carries the additional fields of the spec. Serialize it only with [`manifest`].
+    pub fn into_resource(self) -> K {
+        let (mut resource, fields) = (self.resource, json!(self.spec_extension));
+        let annotations = &mut resource.meta_mut().annotations;
+        if fields != json!({}) {
+            annotations.get_or_insert_default().insert(CARRIER.to_owned(), fields.to_string());
+        } else if let Some(annotations) = annotations {
+            // The files of `quorumail dev` pass no API server.
+            annotations.remove(CARRIER);
+        }
+        resource
+    }
+}
+
+/// The additional spec fields of a resource from [`Extended::into_resource`]; the defaults for any other.
+pub fn spec_extension<K: Extensible>(resource: &K) -> K::SpecExtension {
+    let carried = resource.meta().annotations.as_ref().and_then(|annotations| annotations.get(CARRIER));
+    carried.and_then(|fields| serde_json::from_str(fields).ok()).unwrap_or_default()
+}
+
+/// Any object as JSON, with the additional fields that it carries back in its spec.
+pub fn manifest(resource: &impl Serialize) -> Value {
+    let mut object = json!(resource);
+    let annotations = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);
+    if let Some(Value::String(fields)) = annotations.and_then(|annotations| annotations.remove(CARRIER)) {
+        merge(&mut object["spec"], serde_json::from_str(&fields).unwrap_or_default());
+    }
+    object
+}
+
+impl<K: Extensible + Serialize> Serialize for Extended<K> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = json!(self.resource);
+        merge(&mut object["spec"], json!(self.spec_extension));
+        if let Some(status) = object.get_mut("status") {
+            merge(status, json!(self.status_extension));
+        }
+        object.serialize(serializer)
+    }
 }
 
 impl<K: Extensible> Deref for Extended<K> {
@@ -134,6 +184,9 @@ pub fn definition<K: CustomResourceExt>() -> CustomResourceDefinition {
     let mut definition = K::crd();
     extend::<BackupPolicy>(&mut definition);
     extend::<MailCluster>(&mut definition);
+    extend::<MailDomain>(&mut definition);
+    extend::<Mailbox>(&mut definition);
+    extend::<MailingList>(&mut definition);
     definition
 }
 
@@ -180,6 +233,26 @@ mod tests {
         );
         let invalid = text.replace("{name: pruner}", "3");
         assert!(serde_yaml::from_str::<Extended<BackupPolicy>>(&invalid).is_err());
+    }
+
+    #[test]
+    fn the_released_type_carries_the_additional_fields_of_its_spec() {
+        let text = "{apiVersion: quorumail.io/v1alpha1, kind: BackupPolicy, metadata: {name: p, annotations: {a: b}},
+            spec: {schedule: '@daily', target: {}, encryptionKeySecretRef: {name: key},
+            retention: {last: 9, credentialsSecretRef: {name: pruner}}}}";
+        let extended: Extended<BackupPolicy> = serde_yaml::from_str(text).unwrap();
+        let policy = extended.clone().into_resource();
+        assert_eq!(spec_extension(&policy), extended.spec_extension);
+        let written = manifest(&policy);
+        assert_eq!(written["spec"]["retention"]["credentialsSecretRef"]["name"], "pruner");
+        assert_eq!(written, json!(extended));
+    }
+
+    #[test]
+    fn a_resource_without_additional_fields_is_unchanged() {
+        let text = "{apiVersion: quorumail.io/v1alpha1, kind: Mailbox, metadata: {name: a}, spec: {address: a@x.org}}";
+        let extended: Extended<Mailbox> = serde_yaml::from_str(text).unwrap();
+        assert_eq!(extended.into_resource(), serde_yaml::from_str::<Mailbox>(text).unwrap());
     }
 
     #[test]

@@ -5,7 +5,10 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterRef, DeletionPolicy, SecretKeyRef, Size, Span};
+use crate::{
+    ClusterRef, DeletionPolicy, SecretKeyRef, Size, Span,
+    extension::{Extensible, NoFields},
+};
 
 /// A mail account: an address that receives mail and that a user or program logs in with.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -197,6 +200,17 @@ pub struct MailboxSpec {
     #[serde(default = "default_grace_period")]
     pub grace_period: Span,
 }
+
+impl Extensible for Mailbox {
+    type SpecExtension = MailboxSpecExtension;
+    type StatusExtension = NoFields;
+}
+
+/// The [additional fields](crate::extension) of the spec.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct MailboxSpecExtension {}
 
 impl Mailbox {
     /// The address that the mailnodes serve, which a rename can make different from `spec.address`.

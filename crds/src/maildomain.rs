@@ -5,7 +5,11 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterRef, DeletionPolicy, Span, mailbox::Quota};
+use crate::{
+    ClusterRef, DeletionPolicy, Span,
+    extension::{Extensible, NoFields},
+    mailbox::Quota,
+};
 
 /// A domain that a MailCluster receives mail for.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -143,6 +147,17 @@ pub struct MailDomainSpec {
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }
+
+impl Extensible for MailDomain {
+    type SpecExtension = MailDomainSpecExtension;
+    type StatusExtension = NoFields;
+}
+
+/// The [additional fields](crate::extension) of the spec.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct MailDomainSpecExtension {}
 
 impl MailDomain {
     /// The domain that the mailnodes serve, which a rename can make different from `spec.domain`.

@@ -5,7 +5,10 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterRef, DeletionPolicy, Size};
+use crate::{
+    ClusterRef, DeletionPolicy, Size,
+    extension::{Extensible, NoFields},
+};
 
 /// A mailing list: an address whose mail is distributed to its members.
 #[derive(CustomResource, Debug, Clone, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -124,6 +127,17 @@ pub struct MailingListSpec {
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }
+
+impl Extensible for MailingList {
+    type SpecExtension = MailingListSpecExtension;
+    type StatusExtension = NoFields;
+}
+
+/// The [additional fields](crate::extension) of the spec.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct MailingListSpecExtension {}
 
 /// A member of a mailing list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -18,7 +18,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use quorumail_crds::{
     AWAITS_RESTORE_ANNOTATION, BackupPolicy, MailCluster, MailDomain, Mailbox, MailingList, SupportDesk,
-    condition::reason,
+    condition::reason, extension::manifest,
 };
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -277,9 +277,9 @@ fn stays<K: kube::Resource>(object: &K) -> bool {
     object.meta().deletion_timestamp.is_none()
 }
 
-/// An object without what the API server and the operator add.
+/// An object with its additional fields, and without those that the API server and the operator add.
 pub fn cleaned<K: Serialize>(object: &K) -> Value {
-    clean(serde_json::to_value(object).expect("resources are plain JSON"))
+    clean(manifest(object))
 }
 
 /// Whether a status says that the spec has not been approved.

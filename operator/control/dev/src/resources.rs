@@ -16,14 +16,14 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
     jiff::Timestamp,
 };
-use kube::{Resource as _, ResourceExt as _};
+use kube::{Resource as _, ResourceExt as _, core::object::HasSpec};
 use quorumail_crds::{
     BackupPolicy, GROUP, MailBackup, MailCluster, MailDirectory, MailDomain, MailIncident, MailMigration,
     MailRestore, Mailbox, MailingList, SupportDesk, VERSION,
     backuppolicy::BackupPolicySpec,
-    extension::{Extended, definition, merged},
+    extension::{Extended, Extensible, definition, merged},
 };
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use crate::{check, normalize, overlay::Overlay, yaml};
@@ -341,16 +341,12 @@ impl Resources {
         };
         match origin.kind.as_str() {
             "MailCluster" => {
-                let rules = |c: &Extended<MailCluster>| {
-                    check::problems(&check::CLUSTER, &merged(&c.spec, &c.spec_extension))
-                };
-                let mut cluster = checked(&check::CLUSTER, value, rules)?.resource;
+                let mut cluster: MailCluster = checked_extended(&check::CLUSTER, value, |_| Vec::new())?;
                 meta(cluster.meta_mut());
                 self.clusters.push(cluster);
             }
             "MailDomain" => {
-                let mut domain: MailDomain =
-                    checked(&check::DOMAIN, value, |d: &MailDomain| check::domain(&d.spec))?;
+                let mut domain: MailDomain = checked_extended(&check::DOMAIN, value, |_| Vec::new())?;
                 meta(domain.meta_mut());
                 self.domains.push(Arc::new(domain));
             }
@@ -380,14 +376,13 @@ impl Resources {
                 self.directories.push(Arc::new(directory));
             }
             "MailingList" => {
-                let mut list: MailingList =
-                    checked(&check::LIST, value, |l: &MailingList| check::list(&l.spec))?;
+                let mut list: MailingList = checked_extended(&check::LIST, value, |_| Vec::new())?;
                 meta(list.meta_mut());
                 self.lists.push(Arc::new(list));
             }
             _ => {
                 let mut mailbox: Mailbox =
-                    checked(&check::MAILBOX, value, |m: &Mailbox| check::mailbox(&m.spec))?;
+                    checked_extended(&check::MAILBOX, value, |m: &Mailbox| check::mailbox_values(&m.spec))?;
                 meta(mailbox.meta_mut());
                 self.mailboxes.push(Arc::new(mailbox));
             }
@@ -450,6 +445,22 @@ fn checked<T: DeserializeOwned>(
     let object = parse(value)?;
     let problems = rules(&object);
     if problems.is_empty() { Ok(object) } else { Err(problems) }
+}
+
+/// Checks the rules of the definition on all fields, then `other_rules`. The result carries the additional fields.
+fn checked_extended<K>(
+    crd: &CustomResourceDefinition,
+    value: Value,
+    other_rules: impl Fn(&K) -> Vec<String>,
+) -> Result<K, Vec<String>>
+where
+    K: Extensible + DeserializeOwned + HasSpec<Spec: Serialize>,
+{
+    let rules = |object: &Extended<K>| {
+        let spec = merged(object.resource.spec(), &object.spec_extension);
+        [check::problems(crd, &spec), other_rules(&object.resource)].concat()
+    };
+    checked(crd, value, rules).map(Extended::into_resource)
 }
 
 fn read(file: &Path) -> io::Result<String> {

@@ -17,7 +17,7 @@ use super::plan::{
     not_served, uid,
 };
 use crate::{
-    directory::{DesiredList, Listing},
+    directory::{DesiredList, Listing, extension},
     tenancy::taken,
 };
 
@@ -97,7 +97,8 @@ fn judge(
         plan.is_domain_of(&owner, &domain, listing) && is_served(plan, &domain, listing)
     };
     match wanted(list, owner.clone(), mailboxes, is_here) {
-        Ok(wanted) => {
+        Ok(mut wanted) => {
+            extension::append(&mut wanted.owner, list, extension::encode_list);
             plan.desired.lists.insert(address, wanted);
             Verdict::Wanted
         }

@@ -19,7 +19,7 @@ use quorumail_crds::{
 use super::{lists::judge_lists, shares, unresolved};
 use crate::{
     directory::{
-        Credential, Desired, DesiredDomain, DesiredMailbox, DkimKey, Listing,
+        Credential, Desired, DesiredDomain, DesiredMailbox, DkimKey, Listing, extension,
         settings::{self, Defaults},
     },
     tenancy::{Tenancy, taken},
@@ -334,6 +334,7 @@ fn claim_domains(plan: &mut Plan, domains: &[&MailDomain], keys: &DomainKeys, se
                 plan.lacking
                     .insert(uid(domain), Observed::yes(kind::DEGRADED, reason::HOST_NOT_ALLOWED, text));
             }
+            extension::append(&mut wanted.owner, domain, extension::encode_domain);
             plan.desired.domains.insert(wanted.domain.clone(), wanted);
         } else if stays {
             plan.desired.leave_domains.insert(wanted.domain);
@@ -581,6 +582,7 @@ fn judge_mailbox(
     let defaults = plan.defaults.get(domain_of(&address));
     let settings = settings::from_spec(&mailbox.spec, defaults.unwrap_or(&Defaults::default()));
     let mut wanted = DesiredMailbox::from_settings(settings, owner.clone(), credential);
+    extension::append(&mut wanted.owner, mailbox, extension::encode_mailbox);
     let mut lacks = None;
     wanted.aliases.retain(|alias| {
         let domain = domain_of(alias);

@@ -6,6 +6,7 @@
 
 mod credential;
 mod desired;
+pub mod extension;
 mod revision;
 pub mod settings;
 mod steps;
@@ -19,4 +20,4 @@ pub use credential::{
 pub use desired::{Desired, DesiredDomain, DesiredList, DesiredMailbox, DkimKey};
 pub use quorumail_client::admin::Listing;
 pub use revision::FingerprintKey;
-pub use steps::{BATCH, Orphans, Step, batches, diff};
+pub use steps::{BATCH, Orphans, Step, batches, diff, extended};

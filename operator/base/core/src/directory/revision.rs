@@ -100,7 +100,8 @@ impl FingerprintKey {
         hash.number(list.subscription as u64);
         hash.number(list.max_bytes);
         hash.number(u64::from(list.archive));
-        list.owner.mark(&hash.finish())
+        let extension = hash.extension(list.owner.extension());
+        list.owner.mark(&(hash.finish() + &extension))
     }
 }
 
@@ -167,7 +168,7 @@ impl Fields {
         Revision::USER_FORWARDING_MARK
     }
 
-    /// Adds the settings that [`DesiredMailbox`] has no fields for, if any is set, and returns their mark.
+    /// Adds the settings that the desired state has no fields for, if any is set, and returns their mark.
     fn extension(&mut self, extension: &[u8]) -> String {
         if extension.is_empty() {
             return String::new();

@@ -1,6 +1,7 @@
 //! Converts between a Mailbox resource and its [`MailboxSettings`].
 //!
-//! Both functions destructure their argument without `..`, so a new field does not compile until it is handled here.
+//! Both functions destructure their argument without `..`, so no field is forgotten. New settings belong in
+//! [`extension`](super::extension).
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

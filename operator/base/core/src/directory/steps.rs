@@ -6,7 +6,7 @@ use quorumail_client::ownership::{REVISION_PREFIX, domain_of};
 use quorumail_crds::maildomain::MtaStsMode;
 use quorumail_proto::{
     MailboxSettings,
-    admin::{self, DirectoryChange, directory_change::Change},
+    admin::{self, DirectoryChange, ExtendedChange, directory_change::Change},
 };
 
 use super::{Desired, DesiredDomain, DesiredList, DesiredMailbox, DkimKey, FingerprintKey, Hasher, Listing};
@@ -15,7 +15,7 @@ use super::{Desired, DesiredDomain, DesiredList, DesiredMailbox, DkimKey, Finger
 pub const BATCH: usize = 200;
 /// A mailbox with more shares is sent alone, so that a batch stays within the size of a request.
 const MAX_BATCHED_SHARES: usize = 20;
-/// So does a mailbox whose Sieve script and automatic reply are longer.
+/// So is a mailbox whose Sieve script, automatic reply and extension are longer.
 const MAX_BATCHED_TEXT_BYTES: usize = 16 << 10;
 
 /// What to do with entries that were put from resources which are not there any more.
@@ -133,6 +133,19 @@ impl Step {
     }
 }
 
+/// Joins the changes from [`Step::to_update`] with the additional settings of their steps, for
+/// `AdminClient::apply_extended`.
+pub fn extended(steps: &[Step], changes: Vec<DirectoryChange>) -> Vec<ExtendedChange> {
+    assert_eq!(steps.len(), changes.len(), "each step has one change");
+    let join = |(step, change): (&Step, DirectoryChange)| match step {
+        Step::PutDomain(domain) => ExtendedChange::new(change, domain.owner.extension()),
+        Step::PutMailbox(mailbox) => ExtendedChange::new(change, mailbox.owner.extension()),
+        Step::PutList(list) => ExtendedChange::new(change, list.owner.extension()),
+        Step::DeleteMailbox { .. } | Step::DeleteList { .. } | Step::DeleteDomain(_) => change.into(),
+    };
+    steps.iter().zip(changes).map(join).collect()
+}
+
 /// What has to be said so that the directory holds what is desired, in the order in which it has to be said: removals
 /// free names that others may take, and a domain comes before its mailboxes.
 pub fn diff(desired: &Desired, listing: &Listing, key: &FingerprintKey, orphans: Orphans) -> Vec<Step> {
@@ -214,7 +227,8 @@ pub fn batches(steps: &[Step]) -> Vec<&[Step]> {
     let alone = |step: &Step| match step {
         Step::PutMailbox(mailbox) => {
             let texts = mailbox.sieve.len() + mailbox.auto_reply.as_ref().map_or(0, |reply| reply.text.len());
-            mailbox.shares.len() > MAX_BATCHED_SHARES || texts > MAX_BATCHED_TEXT_BYTES
+            let bytes = texts + mailbox.owner.extension().len();
+            mailbox.shares.len() > MAX_BATCHED_SHARES || bytes > MAX_BATCHED_TEXT_BYTES
         }
         step => matches!(step, Step::PutList(_)),
     };

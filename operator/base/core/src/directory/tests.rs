@@ -157,6 +157,41 @@ fn a_setting_without_a_field_is_kept_and_changes_the_revision() {
 }
 
 #[test]
+fn an_additional_setting_changes_the_revision_and_is_sent_beside_the_change() {
+    let steps = |additional: &[u8]| {
+        // The released part of an extension travels in the change itself.
+        let room = MailboxSettings { room: true, ..Default::default() }.to_extension();
+        let owner = |released: &[u8]| Owner::default().with_extension([released, additional].concat());
+        let list = serde_yaml::from_str("{address: news@x.org}").unwrap();
+        [
+            Step::PutDomain(DesiredDomain { owner: owner(&[]), ..domain("x.org") }),
+            Step::PutMailbox(Box::new(DesiredMailbox {
+                owner: owner(&room),
+                credential: Credential::None,
+                ..mailbox("a@x.org", "secret")
+            })),
+            Step::PutList(Box::new(DesiredList::new(&list, owner(&[]), []))),
+        ]
+    };
+    let mut revisions = BTreeSet::new();
+    // Field 599, which this version does not know.
+    for additional in [Vec::new(), vec![0xB8, 0x25, 1], vec![0xB8, 0x25, 2]] {
+        let steps = steps(&additional);
+        let changes = steps.iter().map(|step| step.to_change(&key(), &mut Hasher::new()).unwrap());
+        for change in extended(&steps, changes.collect()) {
+            assert_eq!(change.extension, additional);
+            revisions.insert(match change.released() {
+                Some(Change::PutDomain(put)) => put.revision.clone(),
+                Some(Change::PutMailbox(put)) if put.room => put.revision.clone(),
+                Some(Change::PutList(put)) => put.revision.clone(),
+                other => panic!("{other:?}"),
+            });
+        }
+    }
+    assert_eq!(revisions.len(), 9);
+}
+
+#[test]
 fn removals_come_first_and_domains_after_their_mailboxes() {
     let before = listing(&desired(&["old.org"], &["a@old.org"]));
     let mut wanted = desired(&["x.org"], &[]);

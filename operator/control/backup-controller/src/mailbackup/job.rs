@@ -44,17 +44,8 @@ pub struct Made {
     pub resources: KeptResources,
 }
 
-/// Makes a backup and reads it back. Its resources lack their additional fields.
-pub async fn back_up(job: Backup, progress: Progress<BackingUp>) -> Result<Made, Failure> {
-    back_up_extended(job, resources::SpecExtensions::new(), progress).await
-}
-
 /// Makes a backup and reads it back.
-pub(crate) async fn back_up_extended(
-    mut job: Backup,
-    extensions: resources::SpecExtensions,
-    progress: Progress<BackingUp>,
-) -> Result<Made, Failure> {
+pub async fn back_up(mut job: Backup, progress: Progress<BackingUp>) -> Result<Made, Failure> {
     let namespace = job.policy.namespace().unwrap_or_default();
     let spec = &job.policy.spec;
     let s3 = target::bucket_of(&job.policy)?;
@@ -65,8 +56,7 @@ pub(crate) async fn back_up_extended(
     let listing = connection.admin.list_directory().await.map_err(|error| not_taken(&error.into()))?;
     job.members.leave_out_anothers(&listing);
     drop(listing);
-    let gathered =
-        resources::gather(&job.client, &job.members, &extensions, spec.include_secrets, job.deadline).await;
+    let gathered = resources::gather(&job.client, &job.members, spec.include_secrets, job.deadline).await;
     let options = TakeOptions {
         // Those that people made for a policy are the policy's too: its retention counts them.
         trigger: Trigger::Policy(job.policy.name_any()),

@@ -11,7 +11,7 @@ use quorumail_core::{
     backup_resources::{Accounts, List, Members, Wanted, cleaned, part_of},
     names::Key,
 };
-use quorumail_crds::{MailDirectory, extension::merged, mailbackup::KeptResources};
+use quorumail_crds::{MailDirectory, mailbackup::KeptResources};
 use quorumail_mail_controller::{
     accounts::{CONCURRENCY, secrets::is_ours},
     runtime::run_state::{MAX_PROBLEMS, problems},
@@ -22,9 +22,6 @@ use super::directories;
 
 /// For reading all Secrets; ten thousand take some seconds.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// The additional spec fields of the resources in the cluster's namespace, by kind and name.
-pub(crate) type SpecExtensions = BTreeMap<(String, String), serde_json::Value>;
 
 /// What was gathered.
 #[derive(Debug, Clone, PartialEq)]
@@ -46,7 +43,6 @@ struct Bounds {
 pub(crate) async fn gather(
     client: &Client,
     members: &Members,
-    extensions: &SpecExtensions,
     include_secrets: bool,
     deadline: Duration,
 ) -> Gathered {
@@ -55,8 +51,7 @@ pub(crate) async fn gather(
         async move { api.get_opt(&name).await.map_err(|error| in_words(&error)) }
     };
     let bounds = Bounds { bytes: MAX_RESOURCES, time: READ_TIMEOUT.min(deadline / 4) };
-    gather_from(members, (&directories::of(client, members).await, extensions), include_secrets, bounds, read)
-        .await
+    gather_from(members, &directories::of(client, members).await, include_secrets, bounds, read).await
 }
 
 /// Of an answer that is not understood nothing is shown: it may hold what the Secret does.
@@ -89,7 +84,7 @@ impl LeftOut {
 
 async fn gather_from<R, F>(
     members: &Members,
-    (directories, extensions): (&[Result<MailDirectory, String>], &SpecExtensions),
+    directories: &[Result<MailDirectory, String>],
     include_secrets: bool,
     bounds: Bounds,
     read: R,
@@ -100,11 +95,7 @@ where
 {
     let mut list = List::new(bounds.bytes);
     let mut kept = KeptResources::default();
-    for mut object in members.objects() {
-        let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
-        if let Some(extension) = extensions.get(&(text(&object["kind"]), text(&object["metadata"]["name"]))) {
-            object["spec"] = merged(&object["spec"], extension);
-        }
+    for object in members.objects() {
         if let Err(error) = list.add(&object) {
             let text = format!("all resources: {error}. Keep a copy of their manifests elsewhere");
             let kept = KeptResources { left_out: Some(text), ..KeptResources::default() };
@@ -243,11 +234,11 @@ mod tests {
         backup_resources::read as read_list,
         mailbox::{PASSWORD_KEY, credentials},
     };
-    use quorumail_crds::{MailCluster, Mailbox};
+    use quorumail_crds::{BackupPolicy, MailCluster, Mailbox, extension::Extended};
 
     use super::*;
 
-    const NO_MORE: (&[Result<MailDirectory, String>], &SpecExtensions) = (&[], &SpecExtensions::new());
+    const NO_MORE: &[Result<MailDirectory, String>] = &[];
     const BOUNDS: Bounds = Bounds { bytes: 1 << 20, time: Duration::from_secs(5) };
 
     fn members(mailboxes: usize) -> Members {
@@ -291,17 +282,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_policy_keeps_its_additional_fields_but_the_credentials_of_retention_are_not_read() {
-        let (mut members, mut extensions) = (members(0), SpecExtensions::new());
+        let mut members = members(0);
         let policy = "{apiVersion: quorumail.io/v1alpha1, kind: BackupPolicy, metadata: {name: p},
-            spec: {schedule: '@daily', target: {}, encryptionKeySecretRef: {name: key}}}";
-        members.policies.push(Arc::new(serde_yaml::from_str(policy).unwrap()));
-        let extension = serde_json::json!({"retention": {"credentialsSecretRef": {"name": "pruner"}}});
-        extensions.insert(("BackupPolicy".to_owned(), "p".to_owned()), extension);
+            spec: {schedule: '@daily', target: {}, encryptionKeySecretRef: {name: key},
+            retention: {credentialsSecretRef: {name: pruner}}}}";
+        let policy: Extended<BackupPolicy> = serde_yaml::from_str(policy).unwrap();
+        members.policies.push(Arc::new(policy.into_resource()));
         let read = async |(_, name): Key| {
             assert_ne!(name, "pruner");
             Ok(None)
         };
-        let json = gather_from(&members, (&[], &extensions), true, BOUNDS, read).await.json.unwrap();
+        let json = gather_from(&members, NO_MORE, true, BOUNDS, read).await.json.unwrap();
         let retention = &read_list(&json).unwrap().objects[1]["spec"]["retention"];
         assert!(
             retention["last"] == 3 && retention["credentialsSecretRef"]["name"] == "pruner",

@@ -43,7 +43,7 @@ use crate::{
     },
     mailbackup::{
         self, BackingUp, Own as OfBackup, StatusUpdate as BackupUpdate,
-        job::{Backup, back_up_extended},
+        job::{Backup, back_up},
     },
     mailrestore::{
         self, Own as OfRestore, Restoring, StatusUpdate as RestoreUpdate,
@@ -346,7 +346,6 @@ impl Supervisor {
     ) {
         let progress = Arc::new(Mutex::new(BackingUp::default()));
         let place = place_of(&policy);
-        let extensions = self.context.stores.spec_extensions(&cluster.namespace().unwrap_or_default());
         let job = Backup {
             client: self.context.client.clone(),
             clients: self.context.clients.clone(),
@@ -357,7 +356,7 @@ impl Supervisor {
         };
         let task = self.jobs.spawn({
             let progress = progress.clone();
-            async move { Ended::Backup(back_up_extended(job, extensions, progress).await) }
+            async move { Ended::Backup(back_up(job, progress).await) }
         });
         let run = Running {
             name: format!("MailBackup {}", backup.name_any()),

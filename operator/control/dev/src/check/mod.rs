@@ -159,7 +159,12 @@ pub fn domain(spec: &MailDomainSpec) -> Vec<String> {
 
 /// What is wrong with the values of a Mailbox.
 pub fn mailbox(spec: &MailboxSpec) -> Vec<String> {
-    let mut problems = rules::problems(&MAILBOX, spec);
+    [rules::problems(&MAILBOX, spec), mailbox_values(spec)].concat()
+}
+
+/// The problems of a Mailbox that the rules of its definition do not find.
+pub(crate) fn mailbox_values(spec: &MailboxSpec) -> Vec<String> {
+    let mut problems = Vec::new();
     let mut seen = BTreeSet::new();
     let repeated = spec.aliases.iter().filter(|alias| !seen.insert(*alias));
     problems.extend(repeated.map(|alias| format!("alias {alias:?} is a duplicate")));

@@ -4,6 +4,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    convert::identity,
     sync::Arc,
     time::Duration,
 };
@@ -99,7 +100,7 @@ pub struct Stores {
     watched: String,
     /// All MailClusters.
     pub clusters: Store<MailCluster>,
-    /// The same with their additional fields.
+    /// The same with the additional fields of their status.
     pub extended_clusters: Store<Extended<MailCluster>>,
     /// All MailDomains.
     pub domains: Store<MailDomain>,
@@ -109,7 +110,7 @@ pub struct Stores {
     pub lists: Store<MailingList>,
     /// All BackupPolicies.
     pub policies: Store<BackupPolicy>,
-    /// The same with their additional fields.
+    /// The same with the additional fields of their status.
     pub extended_policies: Store<Extended<BackupPolicy>>,
     /// All MailBackups.
     pub backups: Store<MailBackup>,
@@ -178,21 +179,29 @@ impl Stores {
         tokio::spawn(stores.clone().follow_with(
             extended_clusters,
             api(client, namespace),
+            identity,
             |c| Changed::Cluster(key(c)),
             mirror(clusters),
         ));
         tokio::spawn(
-            stores.clone().follow(domains, api(client, namespace), |d| account(d, &d.spec.cluster_ref)),
+            stores
+                .clone()
+                .follow_extended(domains, api(client, namespace), |d| account(d, &d.spec.cluster_ref)),
         );
         tokio::spawn(
-            stores.clone().follow(mailboxes, api(client, namespace), |m| account(m, &m.spec.cluster_ref)),
+            stores
+                .clone()
+                .follow_extended(mailboxes, api(client, namespace), |m| account(m, &m.spec.cluster_ref)),
         );
         tokio::spawn(
-            stores.clone().follow(lists, api(client, namespace), |l| account(l, &l.spec.cluster_ref)),
+            stores
+                .clone()
+                .follow_extended(lists, api(client, namespace), |l| account(l, &l.spec.cluster_ref)),
         );
         tokio::spawn(stores.clone().follow_with(
             extended_policies,
             api(client, namespace),
+            identity,
             |_| Changed::Backups,
             mirror(policies),
         ));
@@ -322,22 +331,6 @@ impl Stores {
         }
     }
 
-    /// The additional spec fields of every MailCluster and BackupPolicy in a namespace, by kind and name.
-    pub fn spec_extensions(&self, namespace: &str) -> BTreeMap<(String, String), serde_json::Value> {
-        fn of<K>(store: &Store<Extended<K>>, namespace: &str) -> Vec<((String, String), serde_json::Value)>
-        where
-            K: Extensible + Clone + 'static,
-        {
-            let found = store.state_filter(|object| object.namespace().as_deref() == Some(namespace));
-            let name = |object: &K| (K::kind(&()).into_owned(), object.name_any());
-            found.iter().map(|one| (name(&one.resource), serde_json::json!(one.spec_extension))).collect()
-        }
-        of(&self.extended_clusters, namespace)
-            .into_iter()
-            .chain(of(&self.extended_policies, namespace))
-            .collect()
-    }
-
     /// The MailCluster that a BackupPolicy is for.
     pub fn cluster_for(&self, policy: &BackupPolicy) -> Result<Arc<MailCluster>, String> {
         let named = policy.spec.cluster_ref.as_ref().map(|named| &*named.name);
@@ -352,17 +345,31 @@ impl Stores {
     ) where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
     {
-        self.follow_with(writer, api, changed, |_| {}).await;
+        self.follow_with(writer, api, identity, changed, |_| {}).await;
+    }
+
+    /// The stored objects [carry](Extended::into_resource) the additional fields of their specs.
+    async fn follow_extended<K>(
+        self: Arc<Self>,
+        writer: Writer<K>,
+        api: Api<DeserializeGuard<Extended<K>>>,
+        changed: impl Fn(&K) -> Changed,
+    ) where
+        K: Extensible + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
+    {
+        self.follow_with(writer, api, Extended::into_resource, changed, |_| {}).await;
     }
 
     /// `on_event` runs after the store has been updated, and before listeners are notified.
-    async fn follow_with<K>(
+    async fn follow_with<W, K>(
         self: Arc<Self>,
         mut writer: Writer<K>,
-        api: Api<DeserializeGuard<K>>,
+        api: Api<DeserializeGuard<W>>,
+        convert: fn(W) -> K,
         changed: impl Fn(&K) -> Changed,
         mut on_event: impl FnMut(Event<K>),
     ) where
+        W: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
     {
         let reader = writer.as_reader();
@@ -372,7 +379,9 @@ impl Stores {
         let mut filter = DecodeFilter::new(self.unreadable.clone());
         loop {
             let event = match events.try_next().await {
-                Ok(Some(event)) => filter.sift(event, &reader),
+                Ok(Some(event)) => {
+                    filter.sift(map_event(event, |guard| DeserializeGuard(guard.0.map(convert))), &reader)
+                }
                 Ok(None) => return,
                 // The operator may have been upgraded without its CRDs or its RBAC rules.
                 Err(watcher::Error::InitialListFailed(kube::Error::Api(status)))
@@ -464,16 +473,18 @@ impl Stores {
     }
 }
 
-/// Keeps a store of objects without their additional fields in step with the watch.
+/// Keeps a store of the released type in step with the watch.
 fn mirror<K: Extensible + Clone + 'static>(mut writer: Writer<K>) -> impl FnMut(Event<Extended<K>>) {
-    move |event| {
-        writer.apply_watcher_event(&match event {
-            Event::Apply(object) => Event::Apply(object.resource),
-            Event::Delete(object) => Event::Delete(object.resource),
-            Event::InitApply(object) => Event::InitApply(object.resource),
-            Event::Init => Event::Init,
-            Event::InitDone => Event::InitDone,
-        });
+    move |event| writer.apply_watcher_event(&map_event(event, Extended::into_resource))
+}
+
+fn map_event<A, B>(event: Event<A>, convert: impl FnOnce(A) -> B) -> Event<B> {
+    match event {
+        Event::Apply(object) => Event::Apply(convert(object)),
+        Event::Delete(object) => Event::Delete(convert(object)),
+        Event::InitApply(object) => Event::InitApply(convert(object)),
+        Event::Init => Event::Init,
+        Event::InitDone => Event::InitDone,
     }
 }
 
