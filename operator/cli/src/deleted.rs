@@ -190,7 +190,8 @@ pub(super) async fn undelete(target: &Target, format: Format, args: &UndeleteArg
         && args.below.is_none()
         && let Some(deleted) = deleted_whole(&client, &args.address).await?
     {
-        return undelete::bring_back(target, format, &deleted, args.print).await;
+        let extension = client.deleted_extension(&deleted).await?;
+        return undelete::bring_back(target, format, &deleted, &extension, args.print).await;
     }
     if args.print {
         let text = format!("mailbox {} exists: --print applies only to a deleted mailbox", args.address);

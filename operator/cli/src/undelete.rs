@@ -7,9 +7,11 @@ use kube::{
     api::{ListParams, PostParams},
 };
 use quorumail_client::ownership::{Owner, domain_of};
+use quorumail_core::directory::extension::add_to_manifest;
 use quorumail_crds::{
     MailDomain, Mailbox,
     condition::{WAITING, find, kind},
+    extension::Extended,
 };
 use quorumail_desk::{
     deleted_mailbox::{names, new_holder, resource, resource_in, unknown},
@@ -50,6 +52,7 @@ pub(super) async fn bring_back(
     target: &Target,
     format: Format,
     deleted: &DeletedMailbox,
+    extension: &[u8],
     print: bool,
 ) -> Result<(), Failure> {
     let address = deleted.address.to_lowercase();
@@ -57,9 +60,12 @@ pub(super) async fn bring_back(
     let was = deleted.was.clone().unwrap_or_else(|| unknown(&address));
     if target.dev.is_some() || target.tls_dir.is_some() {
         eprintln!("add this to your resources to restore the mailbox with all its mail:");
-        return output::line(manifest::documents(&[resource(&was, &name, None, None)]).trim_end());
+        let mut object = resource(&was, &name, None, None);
+        add_to_manifest(&mut object, extension);
+        return output::line(manifest::documents(&[object]).trim_end());
     }
-    create(target, format, deleted, &was, names(&address), print, "restored with all its mail").await
+    create(target, format, deleted, &was, extension, names(&address), print, "restored with all its mail")
+        .await
 }
 
 /// Creates or prints a Mailbox with a new holder at the address of a deleted one.
@@ -89,8 +95,17 @@ pub(super) async fn reuse(
     let candidates = names(address).map(|name| format!("{name}-{}", settings.holder));
     if target.dev.is_none() && target.tls_dir.is_none() {
         let deleted = DeletedMailbox { was: None, ..deleted };
-        return create(target, format, &deleted, &settings, candidates, print, "created for a new person")
-            .await;
+        return create(
+            target,
+            format,
+            &deleted,
+            &settings,
+            &[],
+            candidates,
+            print,
+            "created for a new person",
+        )
+        .await;
     }
     let [name, _] = candidates;
     let mut object = resource(&settings, &name, None, None);
@@ -119,6 +134,7 @@ async fn create(
     format: Format,
     deleted: &DeletedMailbox,
     settings: &MailboxSettings,
+    extension: &[u8],
     [name, other]: [String; 2],
     print: bool,
     result: &str,
@@ -137,11 +153,12 @@ async fn create(
     // Where limits are not told, those of the domain are as good a guess as any.
     let default = default.filter(|_| deleted.was.is_some());
     let mut object = resource_in(settings, &name, cluster, default.as_ref());
+    add_to_manifest(&mut object, extension);
     object["metadata"]["namespace"] = namespace.clone().into();
     if print {
         return output::line(manifest::documents(&[object]).trim_end());
     }
-    let api: Api<Mailbox> = Api::namespaced(kubernetes.client.clone(), &namespace);
+    let api: Api<Extended<Mailbox>> = Api::namespaced(kubernetes.client.clone(), &namespace);
     let made = match make(&api, &object, &address).await? {
         Some(made) => made,
         // Something else is called so.
@@ -159,7 +176,7 @@ async fn create(
     let name = made.name_any();
     let until = Instant::now() + OPERATOR_TIMEOUT;
     let mailbox = loop {
-        let mailbox = api.get(&name).await?;
+        let mailbox = api.get(&name).await?.resource;
         if answer(&mailbox).is_some() || Instant::now() >= until {
             break mailbox;
         }
@@ -185,11 +202,16 @@ async fn create(
 }
 
 /// The Mailbox, made now or by somebody who asked before; none where another address has its name.
-async fn make(api: &Api<Mailbox>, object: &Value, address: &str) -> Result<Option<Mailbox>, kube::Error> {
-    let mailbox: Mailbox = serde_json::from_value(object.clone()).map_err(kube::Error::SerdeError)?;
+async fn make(
+    api: &Api<Extended<Mailbox>>,
+    object: &Value,
+    address: &str,
+) -> Result<Option<Mailbox>, kube::Error> {
+    let mailbox: Extended<Mailbox> =
+        serde_json::from_value(object.clone()).map_err(kube::Error::SerdeError)?;
     match api.create(&PostParams::default(), &mailbox).await {
         Err(kube::Error::Api(status)) if status.code == 409 => {
-            let there = api.get_opt(&mailbox.name_any()).await?;
+            let there = api.get_opt(&mailbox.name_any()).await?.map(|there| there.resource);
             let is_it = |there: &Mailbox| {
                 there.spec.address.eq_ignore_ascii_case(address)
                     && there.spec.holder == mailbox.spec.holder
@@ -197,7 +219,7 @@ async fn make(api: &Api<Mailbox>, object: &Value, address: &str) -> Result<Optio
             };
             Ok(there.filter(is_it))
         }
-        made => made.map(Some),
+        made => made.map(|made| Some(made.resource)),
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use quorumail_client::{
     admin::{AdminClient, AdminError, Listing},
     ownership::{Owner, RESTORED},
@@ -15,8 +16,8 @@ use quorumail_message::{Address, Domain};
 use quorumail_proto::{
     MailboxSettings,
     admin::{
-        self, DirectoryChange, directory_change::Change, directory_result::Code, list_member::Role,
-        mailing_list,
+        self, DirectoryChange, ExtendedChange, directory_change::Change, directory_result::Code,
+        list_member::Role, mailing_list,
     },
 };
 use quorumail_settings::filter_policy;
@@ -97,8 +98,11 @@ async fn make_missing(
         return Ok(refused);
     }
     let domains = parts.domains.iter().filter(|record| !listing.domains.contains_key(record.domain.as_str()));
-    let domains: Vec<DirectoryChange> =
-        domains.map(|record| put_domain(parts, record, revision(request, &record.revision))).collect();
+    let domains = domains.map(|record| {
+        let change = put_domain(parts, record, revision(request, &record.revision));
+        extended(change, parts.domain_extensions.get(&record.domain), request.locked)
+    });
+    let domains: Vec<ExtendedChange> = domains.collect();
     let lists = parts.lists.iter().filter(|record| !listing.lists.contains_key(&name(&record.address)));
     let lists: Vec<_> = lists.collect();
     // A further restore, which finds all of them there, makes nobody wait.
@@ -111,15 +115,17 @@ async fn make_missing(
     }
     let made = put(admin, domains, &mut refused, tally).await?;
     tally.add(|restored| restored.domains += made);
-    let mailboxes = missing
-        .into_iter()
-        .map(|record| put_mailbox(parts, record, revision(request, &record.revision), request.locked));
+    let mailboxes = missing.into_iter().map(|record| {
+        let change = put_mailbox(parts, record, revision(request, &record.revision), request.locked);
+        extended(change, parts.extensions.get(&record.id), request.locked)
+    });
     let made = put(admin, mailboxes.collect(), &mut refused, tally).await?;
     tally.add(|restored| restored.accounts += made);
     for list in lists {
         // One may be as large as many mailboxes, and goes alone.
         let change =
             put_list(list, revision(request, &list.revision), parts.has_archive(list), request.locked);
+        let change = extended(change, parts.list_extensions.get(&list.id), request.locked);
         let made = put(admin, vec![change], &mut refused, tally).await?;
         tally.add(|restored| restored.lists += made);
     }
@@ -312,7 +318,7 @@ fn leave_out_missing(parts: &mut Parts, listing: &Listing, tally: &Tally<'_>) ->
 /// How many were made. What is refused is a problem of its own, and its name among the `refused`.
 async fn put(
     admin: &AdminClient,
-    changes: Vec<DirectoryChange>,
+    changes: Vec<ExtendedChange>,
     refused: &mut BTreeSet<String>,
     tally: &Tally<'_>,
 ) -> Result<u64, RestoreError> {
@@ -321,7 +327,7 @@ async fn put(
         let mut left = batch.to_vec();
         let mut retries = RetryBudget::new();
         while let Some(first) = left.first().map(subject) {
-            let results = with_retries(&first, || admin.apply_directory(left.clone())).await?;
+            let results = with_retries(&first, || admin.apply_extended(left.clone())).await?;
             let (mut again, mut reason) = (Vec::new(), String::new());
             for (change, result) in left.drain(..).zip(results) {
                 match result.code() {
@@ -349,17 +355,26 @@ async fn put(
     Ok(made)
 }
 
-fn subject(change: &DirectoryChange) -> String {
+fn subject(change: &ExtendedChange) -> String {
     let (kind, name) = kind_and_name(change);
     format!("{kind} {name}")
 }
 
-fn kind_and_name(change: &DirectoryChange) -> (&'static str, &str) {
-    match &change.change {
+fn kind_and_name(change: &ExtendedChange) -> (&'static str, &str) {
+    match change.released() {
         Some(Change::PutDomain(domain)) => ("domain", &domain.domain),
         Some(Change::PutMailbox(mailbox)) => ("mailbox", &mailbox.address),
         Some(Change::PutList(list)) => ("mailing list", &list.address),
         _ => ("change", ""),
+    }
+}
+
+/// Adds the additional settings in a record's extension. A locked restore omits them: any of them could send, refuse or
+/// delete mail.
+fn extended(change: DirectoryChange, extension: Option<&Bytes>, locked: bool) -> ExtendedChange {
+    match extension {
+        Some(extension) if !locked => ExtendedChange::new(change, extension),
+        _ => change.into(),
     }
 }
 
@@ -494,6 +509,8 @@ mod tests {
             domains: vec![Arc::new(domain)],
             sts: BTreeMap::new(),
             legacy_routes: BTreeMap::new(),
+            domain_extensions: BTreeMap::new(),
+            list_extensions: BTreeMap::new(),
             mailboxes: vec![part],
             forwardings: BTreeMap::new(),
             extensions: BTreeMap::new(),
@@ -562,6 +579,14 @@ mod tests {
             leave(&mut parts, &listing);
             assert_eq!(parts.mailboxes.len(), comes_back, "{now}");
         }
+    }
+
+    #[test]
+    fn settings_of_a_later_version_come_back_unless_the_restore_is_locked() {
+        // Field 599, which this version does not know.
+        let extension = Bytes::from_static(&[0xB8, 0x25, 1]);
+        let sent = |locked| extended(DirectoryChange::default(), Some(&extension), locked).extension;
+        assert_eq!((sent(false), sent(true)), (extension.to_vec(), Vec::new()));
     }
 
     #[test]

@@ -47,7 +47,8 @@ pub(super) async fn create_mailboxes(
             tally.problem(format!("{name}: not restored, because another namespace now uses the address"));
             continue;
         }
-        let mut settings = quorumail_settings::join(&record, None, &backup.extension(record.id));
+        let extension = backup.extension(record.id);
+        let mut settings = quorumail_settings::join(&record, None, &extension);
         settings.revision = accounts::revision(request, &record.revision);
         let creation = RestoreDeletedMailboxRequest {
             identity: identity(source, record.id, 0),
@@ -55,7 +56,7 @@ pub(super) async fn create_mailboxes(
             deleted_at: backup.vacated_at(&record.address, &record.address).map_or(0, |time| time.0),
             purge_at: purge_at.0,
         };
-        match with_retries(&name, || admin.restore_deleted_mailbox(&creation)).await {
+        match with_retries(&name, || admin.restore_deleted_extended(&creation, &extension)).await {
             Ok(Some(to)) => {
                 let (mailbox, partition) = (record.id, record.partition);
                 parts.push(Part { record: Some(record), mailbox, partition, to, renamed: Arc::default() });

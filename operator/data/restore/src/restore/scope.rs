@@ -11,8 +11,8 @@ use quorumail_backup::{BackupId, Manifest};
 use quorumail_client::probe_mailbox::is_made_by_probe;
 use quorumail_message::Domain;
 use quorumail_store::{
-    DkimKey, DomainRecord, Forwarding, LegacyRoute, ListRecord, MailboxId, MailboxRecord, PartitionId, Store,
-    StsMode,
+    DkimKey, DomainRecord, Forwarding, LegacyRoute, ListId, ListRecord, MailboxId, MailboxRecord,
+    PartitionId, Store, StsMode,
 };
 
 use super::{RestoreError, RestoreRequest};
@@ -120,6 +120,7 @@ pub(super) struct Parts {
     /// Those of these that have an MTA-STS policy.
     pub(super) sts: BTreeMap<Domain, StsMode>,
     pub(super) legacy_routes: BTreeMap<Domain, Arc<LegacyRoute>>,
+    pub(super) domain_extensions: BTreeMap<Domain, Bytes>,
     /// Mailboxes, and archives of the lists.
     pub(super) mailboxes: Vec<Part>,
     /// Where the mail of these goes besides.
@@ -128,6 +129,7 @@ pub(super) struct Parts {
     pub(super) extensions: BTreeMap<MailboxId, Bytes>,
     /// Mailing lists.
     pub(super) lists: Vec<Arc<ListRecord>>,
+    pub(super) list_extensions: BTreeMap<ListId, Bytes>,
 }
 
 impl Parts {
@@ -231,7 +233,14 @@ pub(super) fn parts(
     let legacy_routes = domains
         .iter()
         .filter_map(|record| Some((record.domain.clone(), directory.declared_legacy_route(&record.domain)?)));
+    let domain_extensions =
+        domains.iter().map(|record| (record.domain.clone(), directory.domain_extension(&record.domain)));
     Ok(Parts {
+        domain_extensions: domain_extensions.collect(),
+        list_extensions: lists
+            .iter()
+            .map(|record| (record.id, directory.list_extension(record.id)))
+            .collect(),
         legacy_routes: legacy_routes.collect(),
         keys: keys.collect(),
         sts: sts.collect(),

@@ -5,6 +5,7 @@ use axum::Form;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorumail_client::ownership::{Owner, domain_of};
+use quorumail_core::directory::extension::add_to_manifest;
 use quorumail_desk::{
     Desk, DeskError, Scope, audit, deleted_mail,
     deleted_mailbox::{names, resource_in, unknown},
@@ -156,7 +157,8 @@ pub(super) async fn restore_mailbox(staff: Staff, Form(fields): Form<Fields>) ->
             "A mailbox {address} exists already. Its page shows its state."
         )));
     }
-    let object = manifest(&resources, &deleted);
+    let mut object = manifest(&resources, &deleted);
+    add_to_manifest(&mut object, &read(desk.admin.deleted_extension(&deleted)).await?);
     if desk.spec().managed_by_git {
         let instruction =
             format!("To restore {address} with all its mail, add this Mailbox to the repository.");
