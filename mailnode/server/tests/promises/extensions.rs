@@ -45,7 +45,7 @@ async fn put(cluster: &Cluster, extension: &[u8]) -> (Vec<Code>, Vec<bool>) {
     (applied.into_inner().results.iter().map(|result| result.code()).collect(), current)
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn additional_settings_are_stored_from_their_level_on_and_survive_a_deletion() {
     let cluster = Cluster::start(1, 1).await;
     let begun = Instant::now();
