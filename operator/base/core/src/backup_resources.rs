@@ -1,13 +1,14 @@
-//! The Kubernetes resources in a backup: what makes a MailCluster anew, as a list that `kubectl apply` takes. Pure.
+//! The Kubernetes resources in a backup: a list for `kubectl apply` that recreates a MailCluster. Pure.
 //!
-//! Kept is what people wrote, without what the API server and the operator add. Runs ([`RUNS`]) are no part of it: applied again
-//! they would run again. Of Secrets only the keys that something refers to are kept, so that a backup never holds more than
-//! Quorumail reads, and never the key that it is encrypted with. What the operator makes for its own connections to mailnodes
-//! is left out too: it makes new ones, and whoever reads a backup must not pass for it.
+//! It has what users wrote, without the fields that the API server and the operator add. Runs ([`RUNS`]) are omitted,
+//! because applying them would run them again. Of a Secret, only the referenced keys are kept, so that a backup never
+//! holds more than Quorumail reads, and never its own encryption key. The operator's credentials for the mailnodes are
+//! omitted too: it creates new ones, and a reader of a backup must not be able to impersonate it.
 //!
-//! Other namespaces that use the MailCluster have their objects in it as well, and of their Secrets what the operator made there. What they
-//! wrote themselves is not for those who have the backups; the passwords are in the mailnodes' directory, hashed, and come back with it.
-//! So a MailCluster that is made of a backup is marked as one that knows more people later than at first.
+//! The objects of tenant namespaces are included, but of their Secrets only those that the operator generated. The
+//! Secrets that tenants wrote are not for the readers of backups; their passwords are hashed in the mailnodes'
+//! directory and return with it. A MailCluster that is created from a backup is therefore marked as awaiting further
+//! accounts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,7 +33,7 @@ use crate::{
     tenancy::Tenancy,
 };
 
-/// Kinds that are kept, in the order in which they are applied: a Mailbox finds its Secret.
+/// The kinds that are kept, in the order in which they are applied, so that a Mailbox finds its Secret.
 pub const KINDS: [&str; 6] =
     ["Secret", "MailCluster", "MailDomain", "Mailbox", "MailingList", "BackupPolicy"];
 /// The kind that is kept and applied after all of [`KINDS`]: a desk finds its Mailbox.
@@ -45,10 +46,10 @@ pub const DIRECTORY: &str = "MailDirectory";
 pub const MIGRATION: &str = "MailMigration";
 /// Kinds of Quorumail that are not kept.
 pub const RUNS: [&str; 2] = ["MailBackup", "MailRestore"];
-/// What kubectl remembers of what it applied: everything once more, and of a Secret also what nothing refers to.
+/// kubectl's copy of the applied object. It repeats everything, including the unreferenced keys of a Secret.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// What one namespace has of a MailCluster.
+/// The resources of a MailCluster in one namespace.
 #[derive(Debug, Clone, Default)]
 pub struct Accounts {
     /// Its domains.
@@ -61,43 +62,43 @@ pub struct Accounts {
     pub desks: Vec<Arc<SupportDesk>>,
 }
 
-/// What belongs to a MailCluster.
+/// All resources of a MailCluster.
 #[derive(Debug, Clone)]
 pub struct Members {
     /// The MailCluster itself.
     pub cluster: Arc<MailCluster>,
-    /// What its own namespace has.
+    /// The resources in its own namespace.
     pub own: Accounts,
-    /// What others have, by namespace.
+    /// The resources of tenants, by namespace.
     pub tenants: BTreeMap<String, Accounts>,
-    /// Its backups.
+    /// Its BackupPolicies.
     pub policies: Vec<Arc<BackupPolicy>>,
-    /// What may belong to it and is not kept, each with the reason.
+    /// The resources that may belong to it and are omitted, each with the reason.
     pub left_out: Vec<String>,
 }
 
 /// A Secret that members refer to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
-    /// Who does, for people.
+    /// The resource that refers to it, for messages.
     pub by: String,
     /// Its keys that are read.
     pub keys: BTreeSet<String>,
-    /// Whether it counts only where the operator made it, and a password only where the operator drew it.
+    /// Whether it is kept only if the operator created it, and its password only if the operator generated that.
     pub only_made: bool,
 }
 
 impl Accounts {
-    /// Each of them, cleaned, in the order in which they are applied. Those that are being deleted are none any more.
+    /// The cleaned objects, in the order in which they are applied, without those that are being deleted.
     pub fn objects(&self) -> impl Iterator<Item = Value> {
-        let domains = self.domains.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
-        let mailboxes = self.mailboxes.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
-        let lists = self.lists.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
-        let desks = self.desks.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
+        let domains = self.domains.iter().filter(|o| is_live(&***o)).map(|o| cleaned(&**o));
+        let mailboxes = self.mailboxes.iter().filter(|o| is_live(&***o)).map(|o| cleaned(&**o));
+        let lists = self.lists.iter().filter(|o| is_live(&***o)).map(|o| cleaned(&**o));
+        let desks = self.desks.iter().filter(|o| is_live(&***o)).map(|o| cleaned(&**o));
         domains.chain(mailboxes).chain(lists).chain(desks)
     }
 
-    /// The Secrets that the operator made for them in `namespace`, which is not that of the MailCluster.
+    /// The Secrets that the operator created for these resources in a tenant's `namespace`.
     pub fn made_secrets(&self, namespace: &str) -> BTreeMap<Key, Wanted> {
         let want = |name: String, by: String, keys: &[&str]| {
             let keys = keys.iter().map(|key| (*key).to_owned()).collect();
@@ -110,22 +111,22 @@ impl Accounts {
         let without = self.mailboxes.iter().filter(|mailbox| {
             mailbox.spec.password_secret_ref.is_none() && directory_credential(mailbox).is_none()
         });
-        let passwords = without.filter(|mailbox| stays(&***mailbox)).map(|mailbox| {
+        let passwords = without.filter(|mailbox| is_live(&***mailbox)).map(|mailbox| {
             let by = format!("Mailbox {namespace}/{}", mailbox.name_any());
             want(credentials_name(mailbox), by, &[ADDRESS_KEY, PASSWORD_KEY])
         });
         keys.chain(passwords).collect()
     }
 
-    /// Domains that have DKIM keys. New ones would not be those whose records are published.
+    /// The domains with DKIM keys. New keys would not match the published records.
     fn signed(&self) -> impl Iterator<Item = &Arc<MailDomain>> {
         let signed = self.domains.iter().filter(|domain| !domain.spec.dkim.algorithms.is_empty());
-        signed.filter(|domain| stays(&***domain))
+        signed.filter(|domain| is_live(&***domain))
     }
 }
 
 impl Members {
-    /// Of what means a MailCluster that which may use it.
+    /// Selects, from the resources that refer to a MailCluster, those that may use it.
     pub fn new(
         cluster: Arc<MailCluster>,
         found: crate::accounts::Members,
@@ -133,7 +134,7 @@ impl Members {
         left_out: Vec<String>,
     ) -> Self {
         let crate::accounts::Members { tenancy, domains, mailboxes, lists } = found;
-        // The same resources are the same bytes, which a backup need not send again.
+        // Sorted, so that unchanged resources give the same bytes, which a backup need not upload again.
         let (mut domains, mut mailboxes, mut lists, mut policies) = (domains, mailboxes, lists, policies);
         domains.sort_by_cached_key(|domain| domain.name_any());
         mailboxes.sort_by_cached_key(|mailbox| mailbox.name_any());
@@ -166,8 +167,8 @@ impl Members {
         self
     }
 
-    /// Leaves out the domains that the mailnodes have for another namespace, and such aliases of the others. Applied again all MailDomains are of
-    /// the same age, and these claims might win.
+    /// Omits the domains and domain aliases that the mailnodes serve for another namespace. Once they are applied
+    /// again, all MailDomains have the same age, and these claims might win.
     pub fn leave_out_anothers(&mut self, listing: &Listing) {
         let tenancy = Tenancy::of(&self.cluster);
         let all = std::iter::once(&mut self.own).chain(self.tenants.values_mut());
@@ -201,17 +202,18 @@ impl Members {
         }
     }
 
-    /// Each of its own namespace, cleaned, in the order in which they are applied. Those that are being deleted are none any more.
+    /// The cleaned objects of its own namespace, in the order in which they are applied, without those that are being
+    /// deleted.
     pub fn objects(&self) -> impl Iterator<Item = Value> {
         let mut cluster = MailCluster::clone(&self.cluster);
         // Applied again, they would load the state of this cluster's predecessor.
         (cluster.spec.standby, cluster.spec.recovery) = (None, None);
         let cluster = std::iter::once(cleaned(&cluster));
-        let policies = self.policies.iter().filter(|o| stays(&***o)).map(|o| cleaned(&**o));
+        let policies = self.policies.iter().filter(|o| is_live(&***o)).map(|o| cleaned(&**o));
         cluster.chain(self.own.objects()).chain(policies)
     }
 
-    /// The Secrets of its own namespace that they refer to, and those that the operator made for them, by name.
+    /// The Secrets of its own namespace that the resources refer to or that the operator created for them, by name.
     pub fn secrets(&self) -> BTreeMap<String, Wanted> {
         let mut secrets = BTreeMap::<String, Wanted>::new();
         let mut want = |name: &str, by: String, keys: &[&str]| {
@@ -234,7 +236,7 @@ impl Members {
         for domain in self.own.signed() {
             want(&dkim_secret_name(domain), format!("MailDomain {}", domain.name_any()), &[DKIM_KEYS]);
         }
-        for mailbox in self.own.mailboxes.iter().filter(|mailbox| stays(&***mailbox)) {
+        for mailbox in self.own.mailboxes.iter().filter(|mailbox| is_live(&***mailbox)) {
             let by = format!("Mailbox {}", mailbox.name_any());
             match &mailbox.spec.password_secret_ref {
                 Some(reference) => want(&reference.name, by, &[&reference.key]),
@@ -242,7 +244,7 @@ impl Members {
                 None => want(&credentials_name(mailbox), by, &[ADDRESS_KEY, PASSWORD_KEY]),
             }
         }
-        for desk in self.own.desks.iter().filter(|desk| stays(&***desk)) {
+        for desk in self.own.desks.iter().filter(|desk| is_live(&***desk)) {
             let webhooks = desk.spec.notifications.webhooks.iter().map(|webhook| &webhook.url_secret_ref);
             for reference in
                 webhooks.chain(desk.spec.alertmanager.iter().map(|found| &found.token_secret_ref))
@@ -250,9 +252,9 @@ impl Members {
                 want(&reference.name, format!("{DESK} {}", desk.name_any()), &[&reference.key]);
             }
         }
-        let policies: Vec<_> = self.policies.iter().filter(|policy| stays(&***policy)).collect();
+        let policies: Vec<_> = self.policies.iter().filter(|policy| is_live(&***policy)).collect();
         for policy in &policies {
-            // What the operator makes for a volume it makes anew.
+            // The operator recreates the Secrets of a volume.
             let Some(s3) = &policy.spec.target.s3 else { continue };
             let by = format!("BackupPolicy {}", policy.name_any());
             if !s3.web_identity {
@@ -262,7 +264,7 @@ impl Members {
                 want(&ca.name, by, &[CA]);
             }
         }
-        // Whoever reads a backup has its key; those of other policies would open other backups.
+        // A reader of a backup already has its key, and the keys of other policies would open other backups.
         for key in self.policies.iter().map(|policy| &policy.spec.encryption_key_secret_ref) {
             if let Some(wanted) = secrets.get_mut(&key.name) {
                 wanted.keys.remove(&key.key);
@@ -273,7 +275,7 @@ impl Members {
     }
 }
 
-fn stays<K: kube::Resource>(object: &K) -> bool {
+fn is_live<K: kube::Resource>(object: &K) -> bool {
     object.meta().deletion_timestamp.is_none()
 }
 
@@ -315,25 +317,25 @@ fn clean(mut object: Value) -> Value {
     object
 }
 
-/// A Secret with the keys that are wanted of it, and the keys that it does not have. A password that must have been drawn and was not is in
-/// neither: its mailbox goes on with the one that the mailnodes have.
+/// Returns a Secret with only the wanted keys, and the wanted keys that it lacks. A password that had to be a generated
+/// one and is not appears in neither: its mailbox keeps the password that the mailnodes have.
 pub fn part_of(secret: &Secret, wanted: &Wanted) -> (Value, Vec<String>) {
     let mut part = secret.clone();
-    let there = part.data.get_or_insert_default();
-    there.retain(|key, _| wanted.keys.contains(key));
-    let missing = wanted.keys.iter().filter(|key| !there.contains_key(*key)).cloned().collect();
-    there.retain(|key, value| !wanted.only_made || key != PASSWORD_KEY || is_generated(&value.0));
+    let data = part.data.get_or_insert_default();
+    data.retain(|key, _| wanted.keys.contains(key));
+    let missing = wanted.keys.iter().filter(|key| !data.contains_key(*key)).cloned().collect();
+    data.retain(|key, value| !wanted.only_made || key != PASSWORD_KEY || is_generated(&value.0));
     (cleaned(&part), missing)
 }
 
-/// A list with more bytes than it may have.
+/// A list exceeds its size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the resources exceed {} MiB", limit >> 20)]
 pub struct TooLarge {
     limit: usize,
 }
 
-/// A list in the making.
+/// A Kubernetes List that is being written.
 #[derive(Debug)]
 pub struct List {
     json: Vec<u8>,
@@ -344,7 +346,7 @@ const HEAD: &[u8] = br#"{"apiVersion":"v1","kind":"List","items":["#;
 const END: &[u8] = b"]}";
 
 impl List {
-    /// An empty one that becomes at most so many bytes long.
+    /// An empty list of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self { json: HEAD.to_vec(), limit }
     }
@@ -352,7 +354,7 @@ impl List {
     /// Adds an object; one that does not fit is not added.
     ///
     /// # Errors
-    /// When there is no room for it.
+    /// If the list would exceed its limit.
     pub fn add(&mut self, object: &Value) -> Result<(), TooLarge> {
         let before = self.json.len();
         if before > HEAD.len() {
@@ -366,54 +368,54 @@ impl List {
         Ok(())
     }
 
-    /// How long it is, for [`shorten`](Self::shorten).
+    /// The current length, for [`shorten`](Self::shorten).
     pub fn mark(&self) -> usize {
         self.json.len()
     }
 
-    /// Takes out what was added since.
+    /// Removes the objects that were added since `mark`.
     pub fn shorten(&mut self, mark: usize) {
         self.json.truncate(mark);
     }
 
-    /// The list.
+    /// The finished JSON.
     pub fn finish(mut self) -> Vec<u8> {
         self.json.extend_from_slice(END);
         self.json
     }
 }
 
-/// What was read out of a backup.
+/// The resources that were read from a backup.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StoredResources {
     /// In the order in which they are applied.
     pub objects: Vec<Value>,
-    /// Namespace of the MailCluster; none where the backup does not say it.
+    /// The namespace of the MailCluster; `None` if the backup does not state it.
     home: Option<String>,
 }
 
 impl StoredResources {
-    /// As one object.
+    /// The objects as one Kubernetes List.
     pub fn list(&self) -> Value {
         json!({"apiVersion": "v1", "kind": "List", "items": self.objects})
     }
 
-    /// Secrets among them.
+    /// The number of Secrets.
     pub fn secrets(&self) -> usize {
         self.objects.iter().filter(|object| kind_of(object) == "Secret").count()
     }
 
-    /// Leaves no Secrets.
+    /// Removes all Secrets.
     pub fn without_secrets(&mut self) {
         self.objects.retain(|object| kind_of(object) != "Secret");
     }
 
-    /// Leaves what belongs into these namespaces.
+    /// Keeps only the objects of these namespaces.
     pub fn only(&mut self, namespaces: &[String]) {
         self.objects.retain(|object| namespaces.iter().any(|only| namespace_of(object) == Some(&**only)));
     }
 
-    /// How many objects belong into each namespace.
+    /// The number of objects in each namespace.
     pub fn namespaces(&self) -> BTreeMap<&str, usize> {
         let mut namespaces = BTreeMap::new();
         for namespace in self.objects.iter().filter_map(namespace_of) {
@@ -422,11 +424,11 @@ impl StoredResources {
         namespaces
     }
 
-    /// Has the MailCluster go to another namespace, with all that is in its own. What other namespaces have stays there, and names it where
-    /// it is then.
+    /// Moves the MailCluster and the other objects of its namespace to another namespace. Tenants' objects stay, and
+    /// their references to it are updated.
     ///
     /// # Errors
-    /// When one of those has that namespace.
+    /// If a tenant has that namespace.
     pub fn move_to(&mut self, namespace: &str) -> Result<(), String> {
         let home = self.home.replace(namespace.to_owned());
         let is_own = |object: &Value| match (namespace_of(object), &home) {
@@ -473,7 +475,7 @@ fn await_restore(cluster: &mut Value) {
 /// Reads a list back. The MailCluster in it awaits a restore.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If the JSON is not a Kubernetes List.
 pub fn read(json: &[u8]) -> Result<StoredResources, String> {
     let list: Value = serde_json::from_slice(json).map_err(|error| format!("not valid JSON: {error}"))?;
     let Value::Object(mut list) = list else { return Err("not a Kubernetes List".to_owned()) };

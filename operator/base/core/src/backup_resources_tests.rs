@@ -46,7 +46,7 @@ fn members() -> Members {
     Members { cluster, own, tenants: BTreeMap::new(), policies, left_out: Vec::new() }
 }
 
-/// Objects of the same names in a namespace, which mean a MailCluster in `mail`.
+/// Objects with the same names in any namespace, which refer to a MailCluster in `mail`.
 fn accounts_of(namespace: &str) -> accounts::Members {
     let meta = |name: &str| format!("metadata: {{name: {name}, namespace: {namespace}}}");
     let text = |kind: &str, name: &str, spec: &str| {
@@ -71,7 +71,7 @@ fn accounts_of(namespace: &str) -> accounts::Members {
     }
 }
 
-/// What the mailnodes have: a domain of the MailCluster's own namespace with an alias, and one of `team-a`.
+/// The directory: a domain of the MailCluster's own namespace with an alias, and one of `team-a`.
 fn held() -> Listing {
     let mut listing = Listing::default();
     for (domain, aliases, revision) in
@@ -83,7 +83,7 @@ fn held() -> Listing {
     listing
 }
 
-/// As the MailCluster allows `team-a`, and a claim of another's domain there that nobody looked at.
+/// A MailCluster that allows `team-a`, which has an unreconciled claim of another namespace's domain.
 fn shared() -> Members {
     let mut cluster = (*members().cluster).clone();
     cluster.spec.allowed_namespaces = vec!["team-a".to_owned()];
@@ -121,7 +121,7 @@ fn namespaces_that_may_use_the_cluster_have_what_is_theirs_in_it() {
 fn a_domain_that_is_served_is_kept_without_the_aliases_that_are_anothers() {
     let mut members = shared();
     members.left_out.clear();
-    // It says Conflict over one of its aliases, and is served all the same.
+    // It reports Conflict for one of its aliases, and is still served.
     members.tenants.get_mut("team-a").unwrap().domains = vec![object(
         "{apiVersion: quorumail.io/v1alpha1, kind: MailDomain, metadata: {name: site, namespace: team-a}, \
          spec: {domain: team-a.example, aliases: [Mail.org, own.example]}, status: {conditions: [{type: Ready, status: 'False', \
@@ -263,7 +263,7 @@ fn the_secrets_that_something_refers_to_are_wanted_and_no_more_of_them() {
         "s3 accessKeyId+secretAccessKey for BackupPolicy nightly",
     ];
     assert_eq!(wanted(&members), all);
-    // The key is in a Secret that holds something else as well, and somebody refers to the key of another policy.
+    // The key shares its Secret with another value, and a resource refers to the key of another policy.
     members.policies = vec![
         policy("nightly", "{name: s3, key: key}", ", caSecretRef: {name: ca}"),
         policy("other", "{name: people, key: alice}", ""),

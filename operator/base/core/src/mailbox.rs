@@ -1,4 +1,4 @@
-//! Mailbox: the Secret that the operator makes for it, and its status.
+//! The generated Secret and the status of a Mailbox.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,18 +17,19 @@ use rand::Rng as _;
 
 use crate::{accounts::renames, directory::Credential, names::FIELD_MANAGER};
 
-/// Key of the address in a Secret that the operator makes.
+/// The key of the address in a generated Secret.
 pub const ADDRESS_KEY: &str = "address";
-/// Key of the password in a Secret that the operator makes.
+/// The key of the password in a generated Secret.
 pub const PASSWORD_KEY: &str = "password";
-/// Characters of a generated password: letters and digits that are not taken for one another.
+/// The characters of a generated password: letters and digits that cannot be confused with each other.
 const ALPHABET: &[u8] = b"abcdefghjkmnpqrstuvwxyzACDEFGHJKLMNPQRTUVWXY34679";
 /// Length of a generated password: 24 characters of 49 are 134 bits.
 const PASSWORD_LENGTH: usize = 24;
-/// Different characters that it has: 19 as a rule, and fewer than this once in some hundred millions.
-const LEAST_DIFFERENT: usize = 11;
+/// The fewest distinct characters in a generated password. It typically has 19, and fewer than this once in several
+/// hundred million.
+const MIN_DISTINCT: usize = 11;
 
-/// Name of the Secret that the operator makes where none is referred to.
+/// The name of the Secret that the operator generates for a Mailbox without `passwordSecretRef`.
 pub fn credentials_name(mailbox: &Mailbox) -> String {
     format!("{}-credentials", mailbox.name_any())
 }
@@ -39,7 +40,7 @@ pub fn directory_credential(mailbox: &Mailbox) -> Option<Credential> {
     Some(Credential::Hash(format!("{}{key}", quorumail_ldap::MARKER).into()))
 }
 
-/// A password that nobody knows yet.
+/// A new random password.
 pub fn new_password() -> String {
     let mut rng = rand::rng();
     (0..PASSWORD_LENGTH).map(|_| char::from(ALPHABET[rng.random_range(0..ALPHABET.len())])).collect()
@@ -66,33 +67,34 @@ pub fn credentials(mailbox: &Mailbox) -> Secret {
     }
 }
 
-/// Whether a password looks as those that [`new_password`] draws: people choose none such.
+/// Whether a password looks like a result of [`new_password`]. Users do not choose such passwords.
 pub fn is_generated(password: &[u8]) -> bool {
-    let different: BTreeSet<_> = password.iter().collect();
+    let distinct: BTreeSet<_> = password.iter().collect();
     password.len() == PASSWORD_LENGTH
         && password.iter().all(|byte| ALPHABET.contains(byte))
-        && different.len() >= LEAST_DIFFERENT
+        && distinct.len() >= MIN_DISTINCT
 }
 
-/// Whether a change of nothing but the usage is worth a write now: it differs by a tenth, or it is the mailbox's turn, which comes once an hour.
+/// Whether a change of only the usage justifies a status write now: it differs by more than a tenth, or it is the
+/// mailbox's hourly turn.
 pub fn tells_usage(uid: Option<&str>, old: Option<Usage>, new: Option<Usage>, now: Timestamp) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return old != new };
     let differs = |old: u64, new: u64| old.abs_diff(new) > old / 10;
     let mut hasher = DefaultHasher::new();
     uid.hash(&mut hasher);
-    // Turns are of two minutes: mailboxes are asked about once a minute.
+    // A turn lasts two minutes, because the usage is queried once a minute.
     let is_turn = hasher.finish() % 30 == now.as_second().unsigned_abs() / 120 % 30;
     differs(old.bytes, new.bytes) || differs(old.messages, new.messages) || (is_turn && old != new)
 }
 
-/// What the mailnodes told about a mailbox, where they were asked.
+/// The state of a mailbox that the mailnodes reported, if they were queried.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Facts<'a> {
-    /// Where its mail lives.
+    /// The partition that stores its mail.
     pub partition: Option<u32>,
-    /// What it uses.
+    /// Its storage usage.
     pub usage: Option<Usage>,
-    /// Its limits where it has none of its own.
+    /// The quota that applies if it has none of its own.
     pub default_quota: Option<&'a Quota>,
 }
 
@@ -103,7 +105,7 @@ pub fn status(mailbox: &Mailbox, observed: &[Observed], facts: Facts<'_>, now: T
     let is_ready = observed.iter().any(|one| one.kind == kind::READY && one.status == Some(true));
     let credentials_secret = match mailbox.spec.password_secret_ref {
         None if directory_credential(mailbox).is_none() => Some(credentials_name(mailbox)),
-        // It stays until the other has taken its place.
+        // The generated Secret is reported until the referenced one has replaced it.
         _ => old.credentials_secret.filter(|_| !is_ready),
     };
     let mut observed = observed.to_vec();
@@ -166,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn usage_is_told_when_it_differs_much_and_once_an_hour() {
+    fn usage_is_reported_when_it_differs_much_and_once_an_hour() {
         let usage = |bytes, messages| Some(Usage { bytes, messages });
         let writes = |old, new| {
-            let told = |minute: i64| {
+            let reported = |minute: i64| {
                 let now = Timestamp::from_second(1_800_000_000 + 60 * minute).unwrap();
                 tells_usage(Some("a"), old, new, now)
             };
-            (0..60).filter(|minute| told(*minute)).count()
+            (0..60).filter(|minute| reported(*minute)).count()
         };
         assert_eq!(writes(usage(1_000, 10), usage(1_100, 10)), 2, "both minutes of its turn");
         assert_eq!(writes(usage(1_000, 10), usage(1_101, 10)), 60);
@@ -183,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_people_choose_is_not_taken_for_generated() {
+    fn a_chosen_password_is_not_taken_for_generated() {
         for chosen in [
             "correct horse battery staple",
             "aaaaaaaaaaaaaaaaaaaaaaaa",
@@ -196,20 +198,20 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_that_was_made_is_told_until_another_has_taken_its_place() {
-        let told = |mailbox: &Mailbox, ready: Observed| {
+    fn the_generated_secret_is_reported_until_another_has_taken_its_place() {
+        let reported = |mailbox: &Mailbox, ready: Observed| {
             status(mailbox, &[ready], Facts::default(), Timestamp::UNIX_EPOCH)
         };
         let missing = || Observed::no(kind::READY, reason::SECRET_NOT_FOUND, "");
         let served = || Observed::yes(kind::READY, reason::SYNCED, "");
         let mut mailbox = mailbox("{address: a@x.org}");
-        mailbox.status = Some(told(&mailbox, served()));
+        mailbox.status = Some(reported(&mailbox, served()));
         mailbox.spec.password_secret_ref = serde_yaml::from_str("{name: own}").unwrap();
-        mailbox.status = Some(told(&mailbox, missing()));
+        mailbox.status = Some(reported(&mailbox, missing()));
         assert_eq!(mailbox.status.as_ref().unwrap().credentials_secret.as_deref(), Some("a-credentials"));
-        mailbox.status = Some(told(&mailbox, served()));
+        mailbox.status = Some(reported(&mailbox, served()));
         assert_eq!(mailbox.status.as_ref().unwrap().credentials_secret, None);
-        assert_eq!(told(&mailbox, missing()).credentials_secret, None);
+        assert_eq!(reported(&mailbox, missing()).credentials_secret, None);
     }
 
     #[test]

@@ -103,7 +103,7 @@ fn lower(addresses: &[String]) -> BTreeSet<String> {
 }
 
 impl Rights {
-    /// Those that a resource asks for.
+    /// The rights that a resource requests.
     pub fn of_spec(spec: &MailboxSpec) -> Self {
         Self {
             send: spec.permissions.send,
@@ -117,7 +117,7 @@ impl Rights {
         }
     }
 
-    /// Those that a plan would put.
+    /// The rights that a plan would put.
     pub(super) fn of_desired(mailbox: &DesiredMailbox) -> Self {
         Self::of_directory(&mailbox.settings())
     }

@@ -58,8 +58,8 @@ enum Authority<'a> {
 }
 
 impl Policy {
-    /// From the SupportDesks that mean the cluster, and the namespaces that have one which cannot be read. Of several in
-    /// one namespace the oldest counts.
+    /// Built from the SupportDesks that refer to the cluster, and the namespaces that have an unreadable one. Of
+    /// several in one namespace, the oldest counts.
     pub fn new<'a>(
         desks: impl IntoIterator<Item = Arc<SupportDesk>>,
         unreadable: impl IntoIterator<Item = &'a str>,
@@ -126,7 +126,7 @@ pub enum Decision {
 /// The requests of each desk, by [digest](Proposal::digest). A desk whose requests cannot be read has no entry.
 pub type Decisions = BTreeMap<Realm, BTreeMap<String, Decision>>;
 
-/// What the gate did.
+/// The result of [`Gate::apply`].
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// The changes that need an approval, whether they have one or not, by the desk that decides and by digest.
@@ -137,7 +137,7 @@ pub struct Outcome {
     pub unsettled: bool,
 }
 
-/// What the gate decides from, besides the plan.
+/// The inputs of the gate besides the plan.
 pub struct Gate<'a> {
     /// Who approves what.
     pub policy: &'a Policy,
@@ -147,11 +147,11 @@ pub struct Gate<'a> {
     pub lists: &'a [Arc<MailingList>],
     /// What the directory holds.
     pub listing: &'a Listing,
-    /// Makes the revisions of that listing.
+    /// Computes the revisions of that listing.
     pub key: &'a FingerprintKey,
 }
 
-/// What was read for one round.
+/// The state that was read for one round.
 pub struct Evidence {
     /// What the directory holds for the [candidates](Gate::candidates); `None` if it could not be asked.
     pub in_force: Option<BTreeMap<String, InForce>>,
@@ -224,7 +224,7 @@ impl Gate<'_> {
     }
 }
 
-/// Removes the `absent` members that only the list's selector means; returns whether there were any.
+/// Removes the `absent` members that only the list's selector matches; returns whether there were any.
 fn deselect(plan: &mut Plan, list: &MailingList, address: &str, absent: &BTreeSet<String>) -> bool {
     let selects = list.spec.member_selector.is_some() && !absent.is_empty();
     let Some(desired) = plan.desired.lists.get_mut(address).filter(|_| selects) else { return false };

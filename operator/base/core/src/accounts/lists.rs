@@ -1,4 +1,4 @@
-//! From MailingLists to what the directory should hold of them, and a verdict on each. Pure; a part of the [`plan`](super::plan::plan).
+//! Computes the desired state of MailingLists, and a verdict on each. Pure; a part of the [`plan`](super::plan::plan).
 
 use kube::{
     ResourceExt as _,
@@ -21,24 +21,25 @@ use crate::{
     tenancy::taken,
 };
 
-/// Most members of one list, with those that its selector means.
+/// The most members of one list, including those that its selector matches.
 const MAX_MEMBERS: usize = 10_000;
-/// Longest sum of their addresses, in bytes.
+/// The limit for the total length of their addresses, in bytes.
 const MAX_MEMBER_BYTES: usize = 512 * 1024;
 
-/// Decides on all lists of one MailCluster, and adds them to the plan.
-pub(super) fn judge_lists(
+/// Adds all lists of one MailCluster to the plan, with their verdicts.
+pub(super) fn plan_lists(
     plan: &mut Plan,
     lists: &[&MailingList],
     mailboxes: &[&Mailbox],
-    seen: ObservedDirectory<'_>,
+    directory: ObservedDirectory<'_>,
 ) {
-    let ObservedDirectory { listing, tenancy } = seen;
+    let ObservedDirectory { listing, tenancy } = directory;
     for list in lists.iter().filter(|list| !is_leaving(**list)) {
-        let verdict = judge(plan, list, mailboxes, seen);
+        let verdict = plan_list(plan, list, mailboxes, directory);
         plan.verdicts.insert(uid(*list), verdict);
     }
-    // Lists go with their domain, and are kept whatever they say of their own end: they come back with it.
+    // Lists are removed with their domain. Their data is kept whatever their deletion policy, so that they return with
+    // it.
     let dropped = listing.lists.keys().filter(|a| plan.desired.remove_domains.contains(domain_of(a)));
     plan.desired.remove_lists.extend(dropped.map(|address| (address.clone(), DEFAULT_KEEP_SECONDS)));
     for list in lists.iter().copied().filter(|list| is_leaving(*list)) {
@@ -64,7 +65,7 @@ fn invalid(message: String) -> Verdict {
     Verdict::Blocked(Observed::no(kind::READY, reason::INVALID_SPEC, message))
 }
 
-fn judge(
+fn plan_list(
     plan: &mut Plan,
     list: &MailingList,
     mailboxes: &[&Mailbox],
@@ -91,12 +92,12 @@ fn judge(
     if !is_served(plan, domain, listing) {
         return Verdict::Blocked(plan.unserved(&address, listing));
     }
-    // Mail for a mailbox whose domain is a slip of the pen would go to whoever has that domain.
-    let is_here = |mailbox: &Mailbox| {
+    // Mail for a mailbox with a mistyped domain would go to the owner of that domain.
+    let is_local = |mailbox: &Mailbox| {
         let domain = domain_of(&mailbox.spec.address).to_lowercase();
         plan.is_domain_of(&owner, &domain, listing) && is_served(plan, &domain, listing)
     };
-    match wanted(list, owner.clone(), mailboxes, is_here) {
+    match desired_list(list, owner.clone(), mailboxes, is_local) {
         Ok(mut wanted) => {
             extension::append(&mut wanted.owner, list, extension::encode_list);
             plan.desired.lists.insert(address, wanted);
@@ -107,16 +108,16 @@ fn judge(
 }
 
 fn is_served(plan: &Plan, domain: &str, listing: &Listing) -> bool {
-    let is_there = plan.desired.domains.contains_key(domain) || listing.domains.contains_key(domain);
-    is_there && !plan.desired.remove_domains.contains(domain)
+    let exists = plan.desired.domains.contains_key(domain) || listing.domains.contains_key(domain);
+    exists && !plan.desired.remove_domains.contains(domain)
 }
 
-/// The list as it should be, or what is wrong with it.
-fn wanted(
+/// The desired state of the list, or why it is invalid.
+fn desired_list(
     list: &MailingList,
     owner: Owner,
     mailboxes: &[&Mailbox],
-    is_here: impl Fn(&Mailbox) -> bool,
+    is_local: impl Fn(&Mailbox) -> bool,
 ) -> Result<DesiredList, String> {
     let local = list.spec.address.split('@').next().unwrap_or_default();
     if local.len() > MAX_LIST_LOCAL {
@@ -130,7 +131,7 @@ fn wanted(
             return Err("the list is its own member; remove it from members".to_owned());
         }
     }
-    let wanted = DesiredList::new(&list.spec, owner, selected(list, mailboxes, is_here)?);
+    let wanted = DesiredList::new(&list.spec, owner, selected(list, mailboxes, is_local)?);
     let bytes: usize = wanted.members.keys().map(String::len).sum();
     if wanted.members.len() > MAX_MEMBERS || bytes > MAX_MEMBER_BYTES {
         return Err(format!(
@@ -142,22 +143,22 @@ fn wanted(
     Ok(wanted)
 }
 
-/// Addresses of mailboxes that the list's selector means and whose domain `is_here`.
+/// The addresses of the mailboxes that the list's selector matches and that are `is_local`.
 fn selected(
     list: &MailingList,
     mailboxes: &[&Mailbox],
-    is_here: impl Fn(&Mailbox) -> bool,
+    is_local: impl Fn(&Mailbox) -> bool,
 ) -> Result<Vec<String>, String> {
     let Some(selector) = &list.spec.member_selector else { return Ok(Vec::new()) };
     let selector =
         Selector::try_from(selector.clone()).map_err(|error| format!("memberSelector: {error}"))?;
-    let meant = mailboxes.iter().filter(|mailbox| {
+    let matching = mailboxes.iter().filter(|mailbox| {
         !is_leaving(**mailbox)
             && mailbox.namespace() == list.namespace()
             && selector.matches(mailbox.labels())
-            && is_here(mailbox)
+            && is_local(mailbox)
     });
-    Ok(meant.map(|mailbox| mailbox.spec.address.to_lowercase()).collect())
+    Ok(matching.map(|mailbox| mailbox.spec.address.to_lowercase()).collect())
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ fn blocked(plan: &Plan, uid: &str) -> (&'static str, String) {
 
 #[test]
 fn members_are_those_named_and_those_meant_by_labels() {
-    // Who has that domain must not get the list's mail.
+    // The owner of that domain must not get the list's mail.
     let mut mistyped = (*mailbox("dora", "{team: blue}")).clone();
     mistyped.spec.address = "dora@exmaple.org".to_owned();
     let people = [
@@ -78,7 +78,7 @@ fn members_are_those_named_and_those_meant_by_labels() {
 }
 
 #[test]
-fn what_cannot_be_served_is_told_in_words() {
+fn what_cannot_be_served_is_reported_in_words() {
     let people = [mailbox("alice", "{}")];
     let lists = [
         list("taken", "{address: alice2@example.org}"),
@@ -149,7 +149,7 @@ fn a_list_that_is_not_to_be_kept_is_kept_all_the_same_when_only_its_domain_goes(
     assert_eq!(plan.desired.remove_lists["brief@example.org"], 0);
 }
 
-/// The same, made at this second.
+/// The same object, created at this second.
 fn made<K: kube::Resource + Clone>(object: &Arc<K>, second: i64) -> Arc<K> {
     let mut object = (**object).clone();
     object.meta_mut().creation_timestamp = Some(Time(Timestamp::from_second(second).unwrap()));
@@ -157,7 +157,7 @@ fn made<K: kube::Resource + Clone>(object: &Arc<K>, second: i64) -> Arc<K> {
 }
 
 #[test]
-fn of_a_list_and_a_mailbox_the_older_has_the_address_and_the_other_is_told() {
+fn of_a_list_and_a_mailbox_the_older_has_the_address_and_the_other_is_reported() {
     let conflict = |plan: &Plan, uid: &str| match &plan.verdicts[uid] {
         Verdict::Wanted => None,
         _ => Some(blocked(plan, uid).0),
@@ -176,7 +176,8 @@ fn of_a_list_and_a_mailbox_the_older_has_the_address_and_the_other_is_told() {
         let to_alice = (Some(reason::CONFLICT), None, (0, 1));
         assert_eq!(decided(1, 2, &served()), to_list, "{address}");
         assert_eq!(decided(2, 1, &served()), to_alice, "{address}");
-        // What is served goes on, however old the other is: an old mailbox gets a new alias.
+        // A served address stays with its holder, however old the other claimant is: an old mailbox requests a new
+        // alias.
         let mut has_list = served();
         has_list.lists.insert(address.to_owned(), ListEntry::default());
         assert_eq!(decided(2, 1, &has_list), to_list, "{address}");
@@ -189,7 +190,7 @@ fn of_a_list_and_a_mailbox_the_older_has_the_address_and_the_other_is_told() {
 }
 
 #[test]
-fn members_that_are_nobody_and_a_list_without_moderators_are_told_and_the_list_is_served() {
+fn members_that_do_not_exist_and_a_list_without_moderators_are_reported_and_the_list_is_served() {
     let text = "{apiVersion: quorumail.io/v1alpha1, kind: MailDomain, metadata: {name: d, uid: d, namespace: mail}, \
                 spec: {domain: example.org, aliases: [example.com]}}";
     let domain: Arc<MailDomain> = Arc::new(serde_yaml::from_str(text).unwrap());
@@ -229,7 +230,7 @@ fn members_that_are_nobody_and_a_list_without_moderators_are_told_and_the_list_i
         assert_eq!(lacks(spec).map(|found| found.0), Some(reason::MODERATOR_NOT_FOUND), "{spec}");
     }
     for spec in [
-        // It refuses what others write, and need have nobody who decides.
+        // It rejects posts of non-members, and needs no moderator.
         "memberSelector: {}",
         "posting: Anyone",
         "posting: Anyone, maxMessageSize: 1Mi",
@@ -238,7 +239,7 @@ fn members_that_are_nobody_and_a_list_without_moderators_are_told_and_the_list_i
     ] {
         assert_eq!(lacks(spec), None, "{spec}");
     }
-    // One condition tells both.
+    // One condition reports both.
     let (why, message) = lacks("members: [{address: bob@example.org, role: Owner}]").unwrap();
     assert!(why == reason::MEMBER_NOT_FOUND && message.contains("Moderator or Owner"), "{message}");
 }

@@ -15,7 +15,7 @@ use quorumail_crds::{MailDomain, Mailbox, MailingList};
 
 use crate::tenancy::Tenancy;
 
-/// The resources that mean one MailCluster, whether they may use it or not.
+/// The resources that refer to one MailCluster, whether or not they may use it.
 pub struct Members {
     /// Which namespaces may use the cluster.
     pub tenancy: Tenancy,

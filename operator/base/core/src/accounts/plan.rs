@@ -1,8 +1,9 @@
-//! From the resources of one MailCluster to what its directory should hold, and a verdict on each resource.
+//! Computes the desired directory of one MailCluster from its resources, and a verdict on each resource.
 //!
-//! Pure. Where two resources claim one name, the older one has it, mailboxes and mailing lists alike; but an address stays with the
-//! one that the mailnodes have it for. Names of resources that are being deleted are free. What is served for one namespace is not given
-//! to another, however old the other's resource is, and addresses in a domain are for the namespace that has the domain.
+//! Pure. If two resources claim one name, the older one gets it, among mailboxes and mailing lists alike; but an
+//! address stays with the resource that the mailnodes serve it for. The names of resources that are being deleted are
+//! free. A name that is served for one namespace is never given to another, however old the other's resource is, and
+//! the addresses in a domain belong to the namespace that owns the domain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use quorumail_crds::{
     mailbox::Quota,
 };
 
-use super::{lists::judge_lists, shares, unresolved};
+use super::{lists::plan_lists, shares, unresolved};
 use crate::{
     directory::{
         Credential, Desired, DesiredDomain, DesiredMailbox, DkimKey, Listing, extension,
@@ -26,69 +27,69 @@ use crate::{
     verification::Verification,
 };
 
-/// What is to happen with a resource.
+/// The decision on one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// The mailnodes are to hold it.
+    /// It is applied.
     Wanted,
-    /// The mailnodes are to hold it without a part of what it asks for; the condition tells why. Its other changes, as a new password or
-    /// a key in place of one that leaked, must not wait for somebody to mend that.
+    /// It is applied without a part of its spec; the condition says why. Its other changes, such as a new password or
+    /// the replacement of a leaked key, must not wait for an administrator to fix that part.
     Partly(Observed),
-    /// It cannot be served as it is asked; the condition tells why. What the mailnodes hold stays as it is.
+    /// It cannot be applied; the condition says why. Its entry in the directory stays unchanged.
     Blocked(Observed),
-    /// Its namespace may not use the MailCluster, or not any more. What the mailnodes hold stays as it is.
+    /// Its namespace may not, or may no longer, use the MailCluster. Its entry in the directory stays unchanged.
     Outside,
-    /// It is left alone by annotation.
+    /// An annotation pauses its reconciliation.
     Paused,
-    /// It is being deleted; its finalizer goes once the mailnodes hold its name no more.
+    /// It is being deleted; its finalizer is removed once the directory no longer has its name.
     Leaving,
-    /// It is being deleted and its finalizer can go now.
+    /// It is being deleted, and its finalizer can be removed now.
     Released,
 }
 
-/// What the directory should hold, and what that means for each resource, by uid.
+/// The desired directory, and the consequences for each resource.
 #[derive(Debug, Default)]
 pub struct Plan {
     /// For [`crate::directory::diff`].
     pub desired: Desired,
     /// By the uid of the resource.
     pub verdicts: BTreeMap<String, Verdict>,
-    /// Domains that another namespace claims as well and does not get, by the uid of the MailDomain that has them.
+    /// The uids of the MailDomains whose domain another namespace also claims, without success.
     pub contested: BTreeSet<String>,
-    /// MailDomains that go while the mailnodes serve on what they were made for, by uid.
+    /// The uids of the MailDomains that are being deleted while the mailnodes keep serving their domains.
     pub outlived: BTreeSet<String>,
-    /// What objects that are served ask for and do not get, by their uid.
+    /// The Degraded conditions of served resources whose spec is not fully met, by uid.
     pub lacking: BTreeMap<String, Observed>,
-    /// Of tenants' MailDomains, by uid. Filled by [`verify`](crate::verification::verify).
+    /// The ownership checks of tenants' MailDomains, by uid. Filled by [`verify`](crate::verification::verify).
     pub verifications: BTreeMap<String, Verification>,
     /// The settings that mailboxes inherit, by domain.
     defaults: BTreeMap<String, Defaults>,
-    /// Who has each domain and alias of a domain.
+    /// The holder of each domain and domain alias.
     domains: Claims,
-    /// Who has each address of a mailbox or a mailing list.
+    /// The holder of each address of a mailbox or a mailing list.
     pub(super) addresses: Claims,
 }
 
 impl Plan {
-    /// The limits of the domain of an address.
+    /// The default quota of an address's domain.
     pub fn default_quota(&self, address: &str) -> Option<&Quota> {
         self.defaults.get(domain_of(address))?.quota.as_ref()
     }
 
-    /// Leaves the domains of other namespaces as the mailnodes have them: for an operator that does not see what is asked for there.
+    /// Leaves the domains of other namespaces unchanged, for an operator that cannot see their resources.
     pub fn leave_tenants(&mut self, listing: &Listing) {
         let is_tenants = |revision: &str| Owner::read(revision).is_some_and(|owner| owner.is_tenant());
         let theirs = listing.domains.iter().filter(|(_, entry)| is_tenants(&entry.revision));
         self.desired.leave_domains.extend(theirs.map(|(domain, _)| domain.clone()));
     }
 
-    /// Whether somebody may have addresses in a domain: nobody else has it.
+    /// Whether an owner may have addresses in a domain, because no other owner has that domain.
     pub(super) fn is_domain_of(&self, owner: &Owner, domain: &str, listing: &Listing) -> bool {
         let holder = self.domains.get(domain).map(|holder| holder.owner.clone());
         holder.or_else(|| listing.domain_owner(domain)).is_none_or(|holder| holder == *owner)
     }
 
-    /// The own name of a domain that the mailnodes have by this name, which may be an alias, once all is as it is asked.
+    /// The primary name of the domain that has this name or alias once the plan is applied.
     fn own_name<'a>(&'a self, name: &'a str, listing: &'a Listing) -> Option<&'a str> {
         let desired = &self.desired.domains;
         if listing.domains.contains_key(name) || desired.contains_key(name) {
@@ -99,7 +100,7 @@ impl Plan {
         owner.or_else(|| listing.aliases.get(name)).map(String::as_str)
     }
 
-    /// Why nobody can have an address: its domain is not served, or is an alias.
+    /// Why an address cannot be used: its domain is not served, or is an alias.
     pub(super) fn unserved(&self, address: &str, listing: &Listing) -> Observed {
         let domain = domain_of(address);
         match self.own_name(domain, listing).filter(|own| *own != domain) {
@@ -112,12 +113,12 @@ impl Plan {
         }
     }
 
-    /// Who else has an address that an object asks for.
+    /// The holder of an address that an object requests, if it is another object.
     pub(super) fn other_holder<K: kube::Resource>(&self, object: &K, address: &str) -> Option<&Holder> {
         self.addresses.get(address).filter(|holder| holder.uid != uid(object))
     }
 
-    /// Whether one of these objects has an address as its own: it takes over what is there under it.
+    /// Whether one of these objects has the address as its primary one, and so takes over the existing entry.
     pub(super) fn is_inherited<'a, K: kube::Resource + 'a>(
         &self,
         address: &str,
@@ -130,10 +131,10 @@ impl Plan {
     }
 }
 
-/// The keys that mail of each domain is signed with, by uid; none where they cannot be told.
+/// The signing keys of each domain, by uid; `None` if they cannot be read.
 pub type DomainKeys = BTreeMap<String, Option<Vec<DkimKey>>>;
 
-/// Who holds a name.
+/// The resource that holds a name.
 #[derive(Debug, Clone)]
 pub(super) struct Holder {
     /// Kind and name of the resource.
@@ -149,10 +150,11 @@ impl Holder {
     }
 }
 
-/// Who holds each name.
+/// The holder of each name.
 pub(super) type Claims = BTreeMap<String, Holder>;
 
-/// Decides. `keys` has an entry, by uid, for every domain that is neither paused nor being deleted, and `credentials` has an entry, by uid, for every mailbox that is neither paused nor being deleted.
+/// Computes the plan. `keys` has an entry for every domain, and `credentials` for every mailbox, that is neither paused
+/// nor being deleted; both are by uid.
 pub fn plan(
     domains: &[impl AsRef<MailDomain>],
     mailboxes: &[impl AsRef<Mailbox>],
@@ -167,12 +169,12 @@ pub fn plan(
     let mailboxes: Vec<&Mailbox> = by_age(mailboxes);
     let lists: Vec<&MailingList> = by_age(lists);
 
-    let seen = ObservedDirectory { listing, tenancy };
-    claim_domains(&mut plan, &domains, keys, seen);
-    let dropped = drop_domains(&mut plan, &domains, &mailboxes, seen);
-    claim_addresses(&mut plan, &mailboxes, &lists, seen);
-    judge_mailboxes(&mut plan, &mailboxes, credentials, seen, &dropped);
-    judge_lists(&mut plan, &lists, &mailboxes, seen);
+    let directory = ObservedDirectory { listing, tenancy };
+    claim_domains(&mut plan, &domains, keys, directory);
+    let dropped = drop_domains(&mut plan, &domains, &mailboxes, directory);
+    claim_addresses(&mut plan, &mailboxes, &lists, directory);
+    plan_mailboxes(&mut plan, &mailboxes, credentials, directory, &dropped);
+    plan_lists(&mut plan, &lists, &mailboxes, directory);
     let lacking = unresolved::all(&plan, &domains, &mailboxes, &lists, listing);
     for (uid, condition) in lacking.into_iter().chain(shares::resolve(&mut plan, &mailboxes, listing)) {
         let both = unresolved::both(plan.lacking.remove(&uid), Some(condition));
@@ -187,14 +189,14 @@ fn by_age<K: kube::Resource<DynamicType = ()> + 'static>(objects: &[impl AsRef<K
     objects
 }
 
-/// What is decided from besides the resources.
+/// The inputs of a plan besides the resources.
 #[derive(Clone, Copy)]
 pub(super) struct ObservedDirectory<'a> {
     pub(super) listing: &'a Listing,
     pub(super) tenancy: &'a Tenancy,
 }
 
-/// When it was made; those of the same second by namespace and name.
+/// A sort key: the creation time, then the namespace and name for objects of the same second.
 pub fn age<K: kube::Resource<DynamicType = ()>>(object: &K) -> (Timestamp, String, String) {
     let created = object.creation_timestamp().map_or(Timestamp::MAX, |t| t.0);
     (created, object.namespace().unwrap_or_default(), object.name_any())
@@ -223,24 +225,24 @@ pub(super) fn conflict(kind_name: &str, name: &str, holder: &Holder) -> Observed
     Observed::no(kind::READY, reason::CONFLICT, message)
 }
 
-/// Whether the mailnodes serve a domain for this very owner.
-fn is_served_for(domain: &MailDomain, seen: ObservedDirectory<'_>) -> bool {
-    seen.listing.is_served_for(&domain.spec.domain.to_lowercase(), &seen.tenancy.owner(domain))
+/// Whether the mailnodes serve a domain for the owner of this MailDomain.
+fn is_served_for(domain: &MailDomain, directory: ObservedDirectory<'_>) -> bool {
+    directory.listing.is_served_for(&domain.spec.domain.to_lowercase(), &directory.tenancy.owner(domain))
 }
 
-/// Claims a name for a domain; answers who has it.
+/// Claims a name for a domain. Fails if the name has another holder.
 fn claim_domain(
     plan: &mut Plan,
     claimant: &Holder,
     name: &str,
-    seen: ObservedDirectory<'_>,
-) -> Result<(), Lost> {
+    directory: ObservedDirectory<'_>,
+) -> Result<(), ClaimFailure> {
     let holder = plan.domains.get(name).cloned();
-    let is_anothers = seen.listing.is_anothers(name, &claimant.owner);
+    let is_anothers = directory.listing.is_anothers(name, &claimant.owner);
     match holder {
         Some(holder) if holder.uid == claimant.uid => Ok(()),
         Some(holder) if holder.owner == claimant.owner => {
-            Err(Lost { to_another: false, why: conflict("domain", name, &holder) })
+            Err(ClaimFailure { to_another: false, why: conflict("domain", name, &holder) })
         }
         None if !is_anothers => {
             plan.domains.insert(name.to_owned(), claimant.clone());
@@ -248,75 +250,81 @@ fn claim_domain(
         }
         holder => {
             plan.contested.extend(holder.map(|holder| holder.uid));
-            Err(Lost { to_another: true, why: taken("domain", name) })
+            Err(ClaimFailure { to_another: true, why: taken("domain", name) })
         }
     }
 }
 
 /// A claim that failed.
-struct Lost {
-    /// To another namespace.
+struct ClaimFailure {
+    /// Whether the holder is in another namespace.
     to_another: bool,
     why: Observed,
 }
 
-fn claim_domains(plan: &mut Plan, domains: &[&MailDomain], keys: &DomainKeys, seen: ObservedDirectory<'_>) {
+fn claim_domains(
+    plan: &mut Plan,
+    domains: &[&MailDomain],
+    keys: &DomainKeys,
+    directory: ObservedDirectory<'_>,
+) {
     let alive = domains.iter().copied().filter(|domain| !is_leaving(*domain));
-    let (served, others): (Vec<_>, Vec<_>) = alive.partition(|domain| is_served_for(domain, seen));
-    // What is served becomes nobody's alias, however old the domain is that asks for it.
+    let (served, others): (Vec<_>, Vec<_>) = alive.partition(|domain| is_served_for(domain, directory));
+    // A served domain never becomes an alias, however old the domain is that requests it.
     for domain in &served {
-        let holder = Holder::new(*domain, seen.tenancy);
+        let holder = Holder::new(*domain, directory.tenancy);
         plan.domains.entry(domain.spec.domain.to_lowercase()).or_insert(holder);
     }
-    // And each keeps the aliases that it has, also one that was put in bulk and is still nobody's.
+    // Each domain keeps its current aliases, also one that was created in bulk and has no owner yet.
     for domain in served.iter().chain(&others) {
-        let holder = Holder::new(*domain, seen.tenancy);
+        let holder = Holder::new(*domain, directory.tenancy);
         let own = domain.spec.domain.to_lowercase();
-        if seen.listing.is_anothers(&own, &holder.owner) {
+        if directory.listing.is_anothers(&own, &holder.owner) {
             continue;
         }
         let aliases = domain.spec.aliases.iter().map(|alias| alias.to_lowercase());
-        for alias in aliases.filter(|alias| seen.listing.aliases.get(alias) == Some(&own)) {
+        for alias in aliases.filter(|alias| directory.listing.aliases.get(alias) == Some(&own)) {
             plan.domains.entry(alias).or_insert_with(|| holder.clone());
         }
     }
     for domain in served.into_iter().chain(others) {
         let signing = keys.get(&uid(domain)).and_then(Option::as_ref);
-        let owner = seen.tenancy.owner(domain);
+        let owner = directory.tenancy.owner(domain);
         let mut wanted = DesiredDomain::new(&domain.spec, owner, signing.cloned().unwrap_or_default());
-        let is_allowed = seen.tenancy.allows(domain);
+        let is_allowed = directory.tenancy.allows(domain);
         // A forbidden domain that is served already keeps its accounts, and counts as unverified.
-        let forbidden = seen.tenancy.refusal(domain, &wanted.domain, reason::DOMAIN_NOT_ALLOWED);
-        let has_claim = (is_allowed && forbidden.is_none()) || is_served_for(domain, seen);
-        let claimant = Holder::new(domain, seen.tenancy);
-        let lost = has_claim.then(|| claim_domain(plan, &claimant, &wanted.domain, seen).err()).flatten();
+        let forbidden = directory.tenancy.refusal(domain, &wanted.domain, reason::DOMAIN_NOT_ALLOWED);
+        let has_claim = (is_allowed && forbidden.is_none()) || is_served_for(domain, directory);
+        let claimant = Holder::new(domain, directory.tenancy);
+        let lost =
+            has_claim.then(|| claim_domain(plan, &claimant, &wanted.domain, directory).err()).flatten();
         let stays = has_claim && lost.as_ref().is_none_or(|lost| !lost.to_another);
-        let is_its_own = has_claim && lost.is_none();
-        let mut lacks = None;
-        // Who is not allowed any more keeps what it has and gets nothing new.
-        if is_its_own && is_allowed {
+        let owns_name = has_claim && lost.is_none();
+        let mut alias_problem = None;
+        // A namespace that is no longer allowed keeps its names and gets no new ones.
+        if owns_name && is_allowed {
             wanted.aliases.retain(|alias| {
-                let refusal = seen.tenancy.refusal(domain, alias, reason::ALIAS_NOT_ALLOWED);
-                let conflict = || Some(claim_domain(plan, &claimant, alias, seen).err()?.why);
+                let refusal = directory.tenancy.refusal(domain, alias, reason::ALIAS_NOT_ALLOWED);
+                let conflict = || Some(claim_domain(plan, &claimant, alias, directory).err()?.why);
                 let Some(why) = refusal.or_else(conflict) else { return true };
-                lacks.get_or_insert(why);
+                alias_problem.get_or_insert(why);
                 false
             });
         }
-        // Also where it does without an alias: its mailboxes must not be without limits.
-        if is_its_own {
+        // Also if an alias was refused: its mailboxes must not lose their limits.
+        if owns_name {
             plan.defaults.insert(wanted.domain.clone(), Defaults::of(&domain.spec));
         }
-        // Its keys cannot be told for now: it goes on with those that the mailnodes have.
-        let is_unsigned = signing.is_none() && seen.listing.domains.contains_key(&wanted.domain);
-        let is_asked = is_its_own && is_allowed && !is_paused(domain);
+        // Its keys cannot be read at the moment, so it keeps those that the mailnodes have.
+        let is_unsigned = signing.is_none() && directory.listing.domains.contains_key(&wanted.domain);
+        let is_applied = owns_name && is_allowed && !is_paused(domain);
         let verdict = match lost.map(|lost| lost.why).or(forbidden) {
             _ if !is_allowed => Verdict::Outside,
             _ if is_paused(domain) => Verdict::Paused,
             Some(why) => Verdict::Blocked(why),
-            None => match lacks {
+            None => match alias_problem {
                 None => Verdict::Wanted,
-                // The records that are told of it are old ones, and may be of an alias that it never had.
+                // Its reported DNS records are outdated, and may be those of an alias that it never had.
                 Some(why) if is_unsigned && why.reason == reason::ALIAS_NOT_ALLOWED => {
                     Verdict::Blocked(Observed { reason: reason::DOMAIN_NOT_ALLOWED, ..why })
                 }
@@ -325,11 +333,11 @@ fn claim_domains(plan: &mut Plan, domains: &[&MailDomain], keys: &DomainKeys, se
                 Some(why) => Verdict::Partly(Observed { reason: reason::ALIAS_CONFLICT, ..why }),
             },
         };
-        if is_asked && !is_unsigned {
+        if is_applied && !is_unsigned {
             if let Some(route) = &domain.spec.legacy_route
-                && let Some(refusal) = seen.tenancy.host_refusal(domain, &route.host, route.port)
+                && let Some(refusal) = directory.tenancy.host_refusal(domain, &route.host, route.port)
             {
-                wanted.owner = seen.tenancy.owner(domain);
+                wanted.owner = directory.tenancy.owner(domain);
                 let text = format!("legacyRoute is ignored: {refusal}");
                 plan.lacking
                     .insert(uid(domain), Observed::yes(kind::DEGRADED, reason::HOST_NOT_ALLOWED, text));
@@ -343,7 +351,7 @@ fn claim_domains(plan: &mut Plan, domains: &[&MailDomain], keys: &DomainKeys, se
     }
 }
 
-/// Decides on domains that are being deleted; answers those whose mailboxes go with them.
+/// Plans the domains that are being deleted, and returns those whose mailboxes are removed with them.
 fn drop_domains(
     plan: &mut Plan,
     domains: &[&MailDomain],
@@ -351,12 +359,12 @@ fn drop_domains(
     ObservedDirectory { listing, tenancy }: ObservedDirectory<'_>,
 ) -> BTreeSet<String> {
     let mut dropped = BTreeSet::new();
-    let lives = |m: &&&Mailbox| {
+    let is_live = |m: &&&Mailbox| {
         let domain = domain_of(&m.spec.address).to_lowercase();
         !is_leaving(**m) && tenancy.allows(**m) && plan.is_domain_of(&tenancy.owner(**m), &domain, listing)
     };
     let mut in_use: BTreeSet<String> =
-        mailboxes.iter().filter(lives).map(|m| domain_of(&m.spec.address).to_lowercase()).collect();
+        mailboxes.iter().filter(is_live).map(|m| domain_of(&m.spec.address).to_lowercase()).collect();
     let leaving: BTreeSet<String> =
         mailboxes.iter().filter(|m| is_leaving(**m)).map(|m| m.spec.address.to_lowercase()).collect();
     in_use
@@ -387,16 +395,16 @@ fn drop_domains(
     dropped
 }
 
-/// The addresses that a living object asks for.
-struct Wish {
+/// The addresses that an object requests, unless it is being deleted.
+struct AddressRequest {
     age: (Timestamp, String, String),
     holder: Holder,
-    /// Its own comes first. Whether the mailnodes have the address for this object.
+    /// The primary address comes first. The flag says whether the mailnodes serve the address for this object.
     addresses: Vec<(String, bool)>,
 }
 
-impl Wish {
-    /// Without the addresses that it may not have; none where its own is among them.
+impl AddressRequest {
+    /// Omits the addresses that the object may not have; `None` if its primary address is among them.
     fn new<K: kube::Resource<DynamicType = ()>>(
         plan: &Plan,
         object: &K,
@@ -404,16 +412,17 @@ impl Wish {
         ObservedDirectory { listing, tenancy }: ObservedDirectory<'_>,
     ) -> Option<Self> {
         let holder = Holder::new(object, tenancy);
-        let (own, is_there) = addresses.first()?.clone();
+        let (own, is_served) = addresses.first()?.clone();
         addresses.retain(|(address, _)| plan.is_domain_of(&holder.owner, domain_of(address), listing));
         let may = !is_leaving(object)
-            && (tenancy.allows(object) || is_there)
+            && (tenancy.allows(object) || is_served)
             && !listing.is_anothers(&own, &holder.owner)
             && addresses.first().is_some_and(|(first, _)| *first == own);
         may.then(|| Self { age: age(object), holder, addresses })
     }
 
-    /// Takes what is free; with `held` only what the mailnodes have for it. Who does not get its own address has no use for others.
+    /// Claims the free addresses; with `held`, only those that the mailnodes serve for it. An object that does not get
+    /// its primary address claims no others.
     fn claim(&self, claims: &mut Claims, held: bool) {
         for (address, _) in self.addresses.iter().filter(|(_, is_held)| *is_held || !held) {
             let holder = claims.entry(address.clone()).or_insert_with(|| self.holder.clone());
@@ -424,45 +433,46 @@ impl Wish {
     }
 }
 
-/// Settles who has each address: what the mailnodes have for an object stays its own, and of the others the older has it.
+/// Assigns each address. One that the mailnodes serve for an object stays with it; any other goes to the oldest
+/// claimant.
 fn claim_addresses(
     plan: &mut Plan,
     mailboxes: &[&Mailbox],
     lists: &[&MailingList],
-    seen: ObservedDirectory<'_>,
+    directory: ObservedDirectory<'_>,
 ) {
     let known = &*plan;
     let of_mailbox = |mailbox: &&Mailbox| {
         let own = mailbox.spec.address.to_lowercase();
-        let held = seen.listing.mailboxes.get(&own);
+        let held = directory.listing.mailboxes.get(&own);
         let is_held = |alias: &String| {
             held.is_some_and(|held| held.aliases.iter().any(|other| other.eq_ignore_ascii_case(alias)))
         };
         let aliases = mailbox.spec.aliases.iter().map(|alias| (alias.to_lowercase(), is_held(alias)));
         let addresses = std::iter::once((own, held.is_some())).chain(aliases).collect();
-        Wish::new(known, *mailbox, addresses, seen)
+        AddressRequest::new(known, *mailbox, addresses, directory)
     };
     let of_list = |list: &&MailingList| {
         let own = list.spec.address.to_lowercase();
-        let is_held = seen.listing.lists.contains_key(&own);
-        Wish::new(known, *list, vec![(own, is_held)], seen)
+        let is_held = directory.listing.lists.contains_key(&own);
+        AddressRequest::new(known, *list, vec![(own, is_held)], directory)
     };
-    let wishes = mailboxes.iter().filter_map(of_mailbox).chain(lists.iter().filter_map(of_list));
-    let mut wishes: Vec<Wish> = wishes.collect();
-    wishes.sort_by(|one, other| one.age.cmp(&other.age));
+    let requests = mailboxes.iter().filter_map(of_mailbox).chain(lists.iter().filter_map(of_list));
+    let mut requests: Vec<AddressRequest> = requests.collect();
+    requests.sort_by(|one, other| one.age.cmp(&other.age));
     for held in [true, false] {
-        wishes.iter().for_each(|wish| wish.claim(&mut plan.addresses, held));
+        requests.iter().for_each(|request| request.claim(&mut plan.addresses, held));
     }
 }
 
-fn judge_mailboxes(
+fn plan_mailboxes(
     plan: &mut Plan,
     mailboxes: &[&Mailbox],
     credentials: &BTreeMap<String, Result<Credential, Observed>>,
-    seen: ObservedDirectory<'_>,
+    directory: ObservedDirectory<'_>,
     dropped: &BTreeSet<String>,
 ) {
-    let ObservedDirectory { listing, tenancy } = seen;
+    let ObservedDirectory { listing, tenancy } = directory;
     let mut leaving: BTreeMap<&str, Vec<&Mailbox>> = BTreeMap::new();
     for mailbox in mailboxes.iter().copied().filter(|m| is_leaving(*m)) {
         leaving.entry(&mailbox.spec.address).or_default().push(mailbox);
@@ -473,11 +483,11 @@ fn judge_mailboxes(
             let text = "waiting for the Mailbox of the previous holder of the address to be deleted";
             Verdict::Blocked(Observed::no(kind::READY, reason::PENDING, text))
         } else {
-            judge_mailbox(plan, mailbox, credentials.get(&uid(*mailbox)), seen, dropped)
+            plan_mailbox(plan, mailbox, credentials.get(&uid(*mailbox)), directory, dropped)
         };
         plan.verdicts.insert(uid(*mailbox), verdict);
     }
-    // Mailboxes without a resource, put in bulk, go with their domain as well.
+    // Mailboxes that were created in bulk have no resource, and are also removed with their domain.
     for address in listing.mailboxes.keys().filter(|a| dropped.contains(domain_of(a))) {
         plan.desired.remove_mailboxes.insert(address.clone(), DEFAULT_KEEP_SECONDS);
     }
@@ -518,7 +528,7 @@ fn is_replaced_by(old: &Mailbox, new: &Mailbox) -> bool {
 /// For mailing lists, and for mailboxes without a resource: the default of `gracePeriod`, 30 days.
 pub const DEFAULT_KEEP_SECONDS: u64 = 720 * 3600;
 
-/// For how long the mail of a mailbox is kept once its resource is gone.
+/// The seconds for which a mailbox's mail is kept after its resource is deleted.
 pub fn keep_seconds(mailbox: &Mailbox) -> u64 {
     match mailbox.spec.deletion_policy {
         // The hold may not have reached the mailnodes before the deletion.
@@ -528,7 +538,7 @@ pub fn keep_seconds(mailbox: &Mailbox) -> u64 {
     }
 }
 
-/// The same of all that a mailing list has.
+/// The same for the data of a mailing list.
 pub fn keep_list_seconds(list: &MailingList) -> u64 {
     match list.spec.deletion_policy {
         DeletionPolicy::Delete => 0,
@@ -536,7 +546,7 @@ pub fn keep_list_seconds(list: &MailingList) -> u64 {
     }
 }
 
-fn judge_mailbox(
+fn plan_mailbox(
     plan: &mut Plan,
     mailbox: &Mailbox,
     credential: Option<&Result<Credential, Observed>>,
@@ -568,7 +578,7 @@ fn judge_mailbox(
     let mut verdict = Verdict::Wanted;
     let credential = match credential {
         Some(Ok(credential)) => credential.clone(),
-        // Nobody logs in there whatever the Secret holds, and that must not wait for it.
+        // A suspended mailbox refuses logins whatever the Secret holds, so the suspension must not wait for the Secret.
         Some(Err(observed)) if mailbox.spec.suspended => {
             verdict = Verdict::Partly(observed.clone());
             Credential::None
@@ -583,10 +593,10 @@ fn judge_mailbox(
     let settings = settings::from_spec(&mailbox.spec, defaults.unwrap_or(&Defaults::default()));
     let mut wanted = DesiredMailbox::from_settings(settings, owner.clone(), credential);
     extension::append(&mut wanted.owner, mailbox, extension::encode_mailbox);
-    let mut lacks = None;
+    let mut alias_problem = None;
     wanted.aliases.retain(|alias| {
         let domain = domain_of(alias);
-        // A domain that is to go stays for as long as it has addresses.
+        // A domain that is to be removed stays for as long as it has addresses.
         let is_served =
             plan.is_domain_of(&owner, domain, listing) && plan.own_name(domain, listing).is_some();
         let why = match plan.other_holder(mailbox, alias) {
@@ -594,12 +604,12 @@ fn judge_mailbox(
             Some(holder) => conflict("address", alias, holder),
             None => return true,
         };
-        lacks.get_or_insert(why);
+        alias_problem.get_or_insert(why);
         false
     });
-    // Mailnodes of an older version do not tell which aliases it has, and what it has is given to nobody else.
+    // Older mailnodes do not report a mailbox's aliases, and an alias that it has must not go to another.
     let may_have_it = listing.mailboxes.get(&address).is_some_and(|held| !held.lists_aliases);
-    match lacks {
+    match alias_problem {
         Some(why) if may_have_it => return Verdict::Blocked(why),
         Some(why) => verdict = Verdict::Partly(why),
         None => {}

@@ -90,7 +90,7 @@ fn the_older_of_two_mailboxes_has_the_address() {
 }
 
 #[test]
-fn who_does_not_get_an_alias_is_served_without_it_and_told() {
+fn a_mailbox_is_served_without_a_refused_alias_and_reports_it() {
     let asks = |name: &str, created: i64, aliases: &str| {
         object::<Mailbox>(name, created, &format!("{{address: {name}@x.org, aliases: [{aliases}]}}"), "")
     };
@@ -104,7 +104,7 @@ fn who_does_not_get_an_alias_is_served_without_it_and_told() {
     };
     let (alice, bob, plan) = served(&Listing::default());
     assert_eq!((alice, bob, reason_of(&plan, "bob")), (2, 0, reason::CONFLICT), "the older has it");
-    // Nobody takes it away from who gets its mail now.
+    // An alias stays with the mailbox that gets its mail now.
     let mut listing = listed(&["x.org"], &["alice@x.org", "bob@x.org"]);
     listing.mailboxes.get_mut("bob@x.org").unwrap().aliases = vec!["info@x.org".to_owned()];
     let (alice, bob, plan) = served(&listing);
@@ -113,7 +113,7 @@ fn who_does_not_get_an_alias_is_served_without_it_and_told() {
 }
 
 #[test]
-fn no_alias_is_taken_from_a_mailbox_while_the_mailnodes_do_not_tell_which_it_has() {
+fn no_alias_is_taken_from_a_mailbox_while_the_mailnodes_do_not_report_which_it_has() {
     let young: Arc<Mailbox> = object("young", 2, "{address: young@x.org, aliases: [info@x.org]}", "");
     let old: Arc<Mailbox> = object("old", 1, "{address: old@x.org, aliases: [info@x.org]}", "");
     let mut listing = listed(&["x.org"], &["young@x.org", "old@x.org"]);
@@ -171,7 +171,7 @@ fn a_mailbox_does_without_aliases_until_their_domains_are_there() {
     assert_eq!(told(std::slice::from_ref(&x), &listed(&["x.org", "y.org"], &[])), Verdict::Wanted);
     let plan = run(std::slice::from_ref(&x), std::slice::from_ref(&mailbox), &served);
     assert_eq!(plan.desired.mailboxes["a@x.org"].aliases, ["b@x.org"]);
-    // At an alias of a domain it is wrong for good: the mailnodes say which address to use.
+    // At an alias of a domain it is permanently invalid: the mailnodes report which address to use.
     let both = md("x", "{domain: x.org, aliases: [y.org]}");
     assert_eq!(told(std::slice::from_ref(&both), &Listing::default()), Verdict::Wanted);
     let plan = run(&[both], &[mbx("b", 1, "b@y.org")], &Listing::default());
@@ -190,7 +190,7 @@ fn a_deleted_mailbox_keeps_its_mail_for_the_grace_period() {
 }
 
 #[test]
-fn an_address_made_anew_is_not_removed_by_its_predecessor() {
+fn an_address_that_is_recreated_is_not_removed_by_its_predecessor() {
     let gone: Arc<Mailbox> = object("old", 1, "{address: a@x.org}", DELETED);
     let plan = run(
         &[md("x", "{domain: x.org}")],
@@ -316,7 +316,7 @@ fn a_domain_is_served_without_an_alias_that_is_anothers_and_keeps_those_that_it_
 }
 
 #[test]
-fn a_domain_whose_keys_cannot_be_told_goes_on_with_those_that_the_mailnodes_have() {
+fn a_domain_whose_keys_cannot_be_read_keeps_those_that_the_mailnodes_have() {
     let domains = [md("x", "{domain: x.org}"), md("y", "{domain: y.org}")];
     let none = BTreeMap::new();
     let key = crate::directory::DkimKey {
@@ -331,13 +331,13 @@ fn a_domain_whose_keys_cannot_be_told_goes_on_with_those_that_the_mailnodes_have
     assert_eq!(listed_already.verdicts["x"], Verdict::Wanted);
     assert!(listed_already.desired.leave_domains.contains("x.org"));
     assert_eq!(listed_already.desired.domains["y.org"].keys, [key]);
-    // One that is new is served all the same.
+    // A new domain is still served.
     let new = plan(&domains, &boxes, NO_LISTS, &none, &keys, &listed(&[], &[]), &home());
     assert!(new.desired.domains["x.org"].keys.is_empty());
 }
 
 #[test]
-fn a_catch_all_that_is_no_mailbox_is_told_and_the_domain_is_served() {
+fn a_catch_all_that_is_no_mailbox_is_reported_and_the_domain_is_served() {
     let mailbox: Arc<Mailbox> = object("a", 1, "{address: a@x.org, aliases: [info@x.org]}", "");
     let lacks = |catch_all: &str, mailboxes: &[Arc<Mailbox>]| {
         let domain = md("x", &format!("{{domain: x.org, aliases: [y.org], catchAll: {catch_all}}}"));
@@ -355,7 +355,7 @@ fn a_catch_all_that_is_no_mailbox_is_told_and_the_domain_is_served() {
 }
 
 #[test]
-fn a_forwarding_to_nobody_is_told_and_the_mailbox_is_served() {
+fn a_forwarding_to_nobody_is_reported_and_the_mailbox_is_served() {
     let lacks = |to: &str, domain: &str| {
         let spec = format!("{{address: a@x.org, forwarding: {{to: [b@x.org, {to}]}}}}");
         let mailboxes = [object("a", 2, &spec, ""), mbx("b", 2, "b@x.org")];
@@ -438,7 +438,7 @@ fn a_mailbox_has_the_retention_of_its_domain_unless_it_sets_its_own() {
     );
 }
 
-/// Whoever changes what the mailnodes are told of resources sees it in `snapshots/`: CONTRIBUTING.md says how to accept it.
+/// A change of the requests to the mailnodes shows in `snapshots/`; CONTRIBUTING.md says how to accept it.
 #[test]
 fn what_the_mailnodes_are_told_changes_only_on_purpose() {
     let domain = "{domain: Example.org, aliases: [example.net], catchAll: alice@example.org, \

@@ -17,10 +17,10 @@ use crate::directory::Step;
 /// References that one condition names.
 const MAX_NAMED: usize = 5;
 
-/// Takes the members that only a list's selector means out of `reused`, and returns their lists without them.
+/// Removes the members that only a list's selector matches from `reused`, and returns their lists without them.
 ///
-/// A selector means the current holder of an address, and the directory binds a member when it is added. Applying these
-/// steps before the plan therefore makes the new holder a member.
+/// A selector matches the current holder of an address, and the directory binds a member when it is added. Applying
+/// these steps before the plan therefore makes the new holder a member.
 pub fn deselect(plan: &Plan, lists: &[Arc<MailingList>], reused: &mut Vec<ReusedReference>) -> Vec<Step> {
     let mut steps = Vec::new();
     for list in lists.iter().filter(|list| list.spec.member_selector.is_some()) {

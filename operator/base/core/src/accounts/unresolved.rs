@@ -1,4 +1,4 @@
-//! What objects that are served ask for and do not get, because somebody they name is not there. Pure; decided last.
+//! Finds the references of served resources that name no existing account. Pure; the last part of a plan.
 
 use std::{
     borrow::Cow,
@@ -17,7 +17,7 @@ use quorumail_types::ListPart;
 use super::plan::{Plan, Verdict, uid};
 use crate::directory::{DesiredDomain, DesiredList, Listing};
 
-/// What is lacking, by uid.
+/// The Degraded conditions, by uid.
 pub(super) fn all(
     plan: &Plan,
     domains: &[&MailDomain],
@@ -25,25 +25,25 @@ pub(super) fn all(
     lists: &[&MailingList],
     listing: &Listing,
 ) -> Vec<(String, Observed)> {
-    let takers = Takers::new(plan, listing);
-    let of_domains = domains.iter().map(|domain| (uid(*domain), catch_all(domain, &takers)));
-    let of_mailboxes = mailboxes
-        .iter()
-        .map(|mailbox| (uid(*mailbox), both(delivery(mailbox, &takers), forwarding(mailbox, &takers))));
+    let recipients = Recipients::new(plan, listing);
+    let of_domains = domains.iter().map(|domain| (uid(*domain), catch_all(domain, &recipients)));
+    let of_mailboxes = mailboxes.iter().map(|mailbox| {
+        (uid(*mailbox), both(delivery(mailbox, &recipients), forwarding(mailbox, &recipients)))
+    });
     let of_lists =
-        lists.iter().map(|list| (uid(*list), both(member(list, &takers), moderator(list, &takers))));
+        lists.iter().map(|list| (uid(*list), both(member(list, &recipients), moderator(list, &recipients))));
     let all = of_domains.chain(of_mailboxes).chain(of_lists);
     let is_served =
         |uid: &String| matches!(plan.verdicts.get(uid), Some(Verdict::Wanted | Verdict::Partly(_)));
     let served = all.filter(|(uid, _)| is_served(uid));
-    served.filter_map(|(uid, lacks)| Some((uid, lacks?))).collect()
+    served.filter_map(|(uid, condition)| Some((uid, condition?))).collect()
 }
 
-fn lacks(reason: &'static str, message: String) -> Option<Observed> {
+fn degraded(reason: &'static str, message: String) -> Option<Observed> {
     Some(Observed::yes(kind::DEGRADED, reason, message))
 }
 
-/// An object has one condition of a type: with the first reason it tells all.
+/// An object has one condition of each type, so this joins both messages under the first reason.
 pub(super) fn both(one: Option<Observed>, other: Option<Observed>) -> Option<Observed> {
     match (one, other) {
         (Some(one), Some(other)) => {
@@ -54,77 +54,77 @@ pub(super) fn both(one: Option<Observed>, other: Option<Observed>) -> Option<Obs
     }
 }
 
-/// The mailnodes take a `catchAll` as it is; where it is no mailbox, they refuse mail for unknown addresses.
-fn catch_all(domain: &MailDomain, takers: &Takers<'_>) -> Option<Observed> {
+/// The mailnodes accept any `catchAll`. If it is not a mailbox, they reject mail for unknown addresses.
+fn catch_all(domain: &MailDomain, recipients: &Recipients<'_>) -> Option<Observed> {
     let address = domain.spec.catch_all.as_ref()?.to_lowercase();
-    if takers.is_mailbox(&address) {
+    if recipients.is_mailbox(&address) {
         return None;
     }
     let text = format!(
         "mail for unknown addresses of the domain is rejected: catchAll {address} is not a mailbox of this \
          MailCluster; set it to an existing mailbox"
     );
-    lacks(reason::CATCH_ALL_NOT_FOUND, text)
+    degraded(reason::CATCH_ALL_NOT_FOUND, text)
 }
 
-fn delivery(mailbox: &Mailbox, takers: &Takers<'_>) -> Option<Observed> {
+fn delivery(mailbox: &Mailbox, recipients: &Recipients<'_>) -> Option<Observed> {
     mailbox.spec.delivery.filter(|delivery| *delivery == Delivery::Legacy)?;
-    let domain = takers.domains.get(domain_of(&mailbox.spec.address))?;
+    let domain = recipients.domains.get(domain_of(&mailbox.spec.address))?;
     let name = &domain.domain;
     let cause = if domain.legacy_route().is_none() {
         "has no legacyRoute in force"
-    } else if takers.listing.domain_owner(name).is_some_and(|owner| !owner.is_verified(name)) {
+    } else if recipients.listing.domain_owner(name).is_some_and(|owner| !owner.is_verified(name)) {
         "is not verified"
     } else {
         return None;
     };
-    lacks(
+    degraded(
         reason::NO_LEGACY_ROUTE,
         format!("delivery is Legacy, but new mail is stored here: domain {name} {cause}"),
     )
 }
 
-/// The mailnodes pass over an address of our own that a mailbox forwards to and nobody has.
-fn forwarding(mailbox: &Mailbox, takers: &Takers<'_>) -> Option<Observed> {
+/// The mailnodes skip a forwarding target that is in a local domain and does not exist.
+fn forwarding(mailbox: &Mailbox, recipients: &Recipients<'_>) -> Option<Observed> {
     let to = mailbox.spec.forwarding.iter().flat_map(|forwarding| &forwarding.to);
-    let nobody = to.map(|to| to.to_lowercase()).find(|to| takers.is_nobodys(to))?;
+    let unknown = to.map(|to| to.to_lowercase()).find(|to| recipients.is_unknown(to))?;
     let text = format!(
-        "mail is not forwarded to {nobody}, which is not a mailbox or mailing list of this MailCluster; correct or \
+        "mail is not forwarded to {unknown}, which is not a mailbox or mailing list of this MailCluster; correct or \
          remove the address in forwarding.to"
     );
-    lacks(reason::FORWARDING_NOT_FOUND, text)
+    degraded(reason::FORWARDING_NOT_FOUND, text)
 }
 
-/// The mailnodes refuse what would wait for a moderator where nobody would learn of it.
-fn moderator(list: &MailingList, takers: &Takers<'_>) -> Option<Observed> {
-    let wanted = takers.plan.desired.lists.get(&list.spec.address.to_lowercase())?;
+/// The mailnodes reject a post that needs moderation if no moderator can be notified.
+fn moderator(list: &MailingList, recipients: &Recipients<'_>) -> Option<Observed> {
+    let wanted = recipients.plan.desired.lists.get(&list.spec.address.to_lowercase())?;
     let named = wanted.members.iter().filter(|(_, role)| **role > ListRole::Member);
     let named: Vec<&String> = named.map(|(who, _)| who).collect();
-    if !needs_moderators(wanted, !named.is_empty()) || named.iter().any(|who| takers.reads(who)) {
+    if !needs_moderators(wanted, !named.is_empty()) || named.iter().any(|who| recipients.gets_notices(who)) {
         return None;
     }
     let text = "posts that need moderation are rejected because the list has no reachable moderator: give a member \
         with a mailbox the role Moderator or Owner";
-    lacks(reason::MODERATOR_NOT_FOUND, text.to_owned())
+    degraded(reason::MODERATOR_NOT_FOUND, text.to_owned())
 }
 
-/// Whether a list is meant to have somebody who decides. One that names nobody may be meant to refuse what others write, or what is too large.
-fn needs_moderators(list: &DesiredList, names_some: bool) -> bool {
+/// Whether a list needs a moderator. One that names none may be meant to reject posts of non-members, or large ones.
+fn needs_moderators(list: &DesiredList, names_moderators: bool) -> bool {
     let posts = match list.posting {
         Posting::Moderated => true,
-        Posting::Members => names_some,
-        Posting::Anyone => names_some && list.max_bytes > 0,
+        Posting::Members => names_moderators,
+        Posting::Anyone => names_moderators && list.max_bytes > 0,
         Posting::Owners => false,
     };
     posts || list.subscription == Subscription::Approve
 }
 
-/// The list goes to all others; copies for an address of our own that nobody has come back.
-fn member(list: &MailingList, takers: &Takers<'_>) -> Option<Observed> {
+/// Posts reach all other members; copies for a local address that does not exist bounce.
+fn member(list: &MailingList, recipients: &Recipients<'_>) -> Option<Observed> {
     let members = list.spec.members.iter().map(|member| member.address.to_lowercase());
-    let mut nobodys = members.filter(|member| takers.is_nobodys(member));
-    let first = nobodys.next()?;
-    let more = match nobodys.count() {
+    let mut unknown = members.filter(|member| recipients.is_unknown(member));
+    let first = unknown.next()?;
+    let more = match unknown.count() {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
@@ -132,20 +132,20 @@ fn member(list: &MailingList, takers: &Takers<'_>) -> Option<Observed> {
         "messages do not reach {first}{more}: this MailCluster has no such mailbox or mailing list; correct or remove \
          the address in members"
     );
-    lacks(reason::MEMBER_NOT_FOUND, text)
+    degraded(reason::MEMBER_NOT_FOUND, text)
 }
 
-/// Who takes mail here once all is as it is asked.
-struct Takers<'a> {
+/// The local recipients once the plan is applied.
+struct Recipients<'a> {
     plan: &'a Plan,
     listing: &'a Listing,
-    /// That are served, by their names and aliases.
+    /// The served domains, by their names and aliases.
     domains: HashMap<&'a str, &'a DesiredDomain>,
-    /// Other addresses that mailboxes have now.
+    /// The current aliases of mailboxes.
     aliases: HashSet<&'a str>,
 }
 
-impl<'a> Takers<'a> {
+impl<'a> Recipients<'a> {
     fn new(plan: &'a Plan, listing: &'a Listing) -> Self {
         let mut domains = HashMap::new();
         for domain in plan.desired.domains.values() {
@@ -156,7 +156,7 @@ impl<'a> Takers<'a> {
         Self { plan, listing, domains, aliases: aliases.map(String::as_str).collect() }
     }
 
-    /// An address at the domain's own name.
+    /// The address at the primary name of its domain.
     fn own<'b>(&self, address: &'b str) -> Cow<'b, str> {
         let at = domain_of(address);
         match self.domains.get(at).filter(|domain| domain.domain != at) {
@@ -174,14 +174,14 @@ impl<'a> Takers<'a> {
     fn is_mailbox(&self, address: &str) -> bool {
         let own = self.own(address);
         let verdict = self.plan.addresses.get(&*own).and_then(|holder| self.plan.verdicts.get(&holder.uid));
-        let is_there = matches!(verdict, Some(Verdict::Wanted | Verdict::Partly(_) | Verdict::Paused))
+        let exists = matches!(verdict, Some(Verdict::Wanted | Verdict::Partly(_) | Verdict::Paused))
             || self.listing.mailboxes.contains_key(&*own)
             || self.aliases.contains(&*own);
-        is_there && !self.is_list(&own)
+        exists && !self.is_list(&own)
     }
 
-    /// Whether mail for an address comes here and nobody takes it.
-    fn is_nobodys(&self, address: &str) -> bool {
+    /// Whether an address is in a local domain and has no recipient.
+    fn is_unknown(&self, address: &str) -> bool {
         let (local, at) = address.rsplit_once('@').unwrap_or_default();
         if self.domains.get(at).is_none_or(|domain| {
             domain.catch_all.is_some() || domain.legacy_route().is_some_and(|route| route.unknown_recipients)
@@ -194,8 +194,8 @@ impl<'a> Takers<'a> {
         !self.is_mailbox(address) && !self.is_list(address) && !is_of_list()
     }
 
-    /// Whether somebody learns of what is sent to an address: a list does not pass notices on.
-    fn reads(&self, address: &str) -> bool {
-        !self.is_nobodys(address) && !self.is_list(address)
+    /// Whether a notice to this address reaches a person. A list does not distribute notices.
+    fn gets_notices(&self, address: &str) -> bool {
+        !self.is_unknown(address) && !self.is_list(address)
     }
 }

@@ -22,12 +22,12 @@ use super::{
 };
 use crate::accounts::shares::Grant;
 
-/// A key that mail of a domain is signed with.
+/// A key that signs a domain's mail.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DkimKey {
-    /// Names it under the domain.
+    /// Identifies the key in the domain's DNS records.
     pub selector: String,
-    /// How it signs.
+    /// The signature algorithm.
     pub algorithm: authentication::Algorithm,
     /// PKCS #8, DER. Never printed.
     pub private: Vec<u8>,
@@ -63,27 +63,27 @@ impl fmt::Debug for DkimKey {
     }
 }
 
-/// A domain as it should be.
+/// The desired state of a domain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DesiredDomain {
-    /// Whose it is.
+    /// The namespace that owns it.
     pub owner: Owner,
     /// In lower case.
     pub domain: String,
     /// In lower case.
     pub aliases: Vec<String>,
-    /// Takes mail for unknown addresses.
+    /// Receives the mail for unknown addresses.
     pub catch_all: Option<String>,
-    /// What its mail is signed with.
+    /// The keys that sign its mail.
     pub keys: Vec<DkimKey>,
-    /// Whether it has an MTA-STS policy, and which.
+    /// The mode of its MTA-STS policy, if it has one.
     pub sts: Option<MtaStsMode>,
     /// Its spam settings, if it overrides any.
     pub filters: Option<admin::FilterPolicy>,
 }
 
 impl DesiredDomain {
-    /// From a resource and the keys that sign now.
+    /// Builds it from a resource and the current signing keys.
     pub fn new(spec: &MailDomainSpec, owner: Owner, keys: Vec<DkimKey>) -> Self {
         let legacy_route = spec.legacy_route.as_ref().map(|route| admin::LegacyRoute {
             host: route.host.to_lowercase(),
@@ -110,7 +110,7 @@ impl DesiredDomain {
 /// The desired state of a mailbox. Its fields are final; further [`MailboxSettings`] are in [`Owner::extension`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DesiredMailbox {
-    /// Whose it is.
+    /// The namespace that owns it.
     pub owner: Owner,
     /// In lower case.
     pub address: String,
@@ -118,7 +118,7 @@ pub struct DesiredMailbox {
     pub display_name: String,
     /// In lower case.
     pub aliases: Vec<String>,
-    /// For logging in.
+    /// The login credential.
     pub credential: Credential,
     /// Zero: no limit.
     pub quota_bytes: u64,
@@ -128,17 +128,17 @@ pub struct DesiredMailbox {
     pub recipients_per_hour: u32,
     /// When its old mail is deleted or archived.
     pub retention: Option<admin::Retention>,
-    /// Nobody can log in or send.
+    /// Logins and submission are refused.
     pub suspended: bool,
     /// May submit mail.
     pub may_send: bool,
     /// Mail for it is accepted.
     pub may_receive: bool,
-    /// May read.
+    /// May log in.
     pub may_login: bool,
-    /// Where its mail is sent on to, in lower case.
+    /// The addresses that its mail is forwarded to, in lower case.
     pub forward_to: Vec<String>,
-    /// Whether what is sent on stays as well.
+    /// Whether forwarded mail is also stored in the mailbox.
     pub keep_forwarded: bool,
     /// Whether its user may forward mail, if its resource or its domain says so.
     pub user_forwarding: Option<bool>,
@@ -155,7 +155,7 @@ pub struct DesiredMailbox {
 }
 
 impl DesiredMailbox {
-    /// From a resource, the Secret it refers to, and the limits of its domain for those that have none of their own.
+    /// Builds it from a resource, the credential in its Secret, and the default quota of its domain.
     pub fn new(
         spec: &MailboxSpec,
         owner: Owner,
@@ -198,31 +198,31 @@ settings_conversions! {
     may_receive may_login forward_to keep_forwarded user_forwarding send_as sieve auto_reply filters
 }
 
-/// A mailing list as it should be.
+/// The desired state of a mailing list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DesiredList {
-    /// Whose it is.
+    /// The namespace that owns it.
     pub owner: Owner,
     /// In lower case.
     pub address: String,
     /// By address, in lower case.
     pub members: BTreeMap<String, ListRole>,
-    /// Whose messages go to the members at once.
+    /// Who may post without moderation.
     pub posting: Posting,
-    /// Before each subject; may be empty.
+    /// Prepended to each subject; may be empty.
     pub subject_prefix: String,
-    /// Whether answers go to the list.
+    /// Whether replies go to the list.
     pub reply_to_list: bool,
-    /// Who becomes a member by mail.
+    /// Who may subscribe by mail.
     pub subscription: Subscription,
     /// Zero: no limit.
     pub max_bytes: u64,
-    /// Whether what goes to the members is kept for them.
+    /// Whether distributed posts are archived for the members.
     pub archive: bool,
 }
 
 impl DesiredList {
-    /// From a resource. `selected`: addresses of the mailboxes that its selector means.
+    /// Builds it from a resource. `selected` has the addresses of the mailboxes that its selector matches.
     pub fn new(spec: &MailingListSpec, owner: Owner, selected: impl IntoIterator<Item = String>) -> Self {
         let mut members: BTreeMap<String, ListRole> =
             selected.into_iter().map(|address| (address.to_lowercase(), ListRole::Member)).collect();
@@ -284,18 +284,18 @@ pub(super) fn sorted(names: &[String]) -> Vec<String> {
     names.iter().map(|n| n.to_lowercase()).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// What the directory should hold, and what should go from it. Keys are domains and addresses in lower case.
+/// The entries that the directory should have, and those to remove. Keys are domains and addresses in lower case.
 #[derive(Debug, Clone, Default)]
 pub struct Desired {
     /// Domains to serve.
     pub domains: BTreeMap<String, DesiredDomain>,
-    /// Mailboxes to have.
+    /// Mailboxes to serve.
     pub mailboxes: BTreeMap<String, DesiredMailbox>,
     /// Mailboxes to remove, with the seconds for which their mail is kept.
     pub remove_mailboxes: BTreeMap<String, u64>,
-    /// Mailing lists to have.
+    /// Mailing lists to serve.
     pub lists: BTreeMap<String, DesiredList>,
-    /// Mailing lists to remove, with the seconds for which all that they have is kept.
+    /// Mailing lists to remove, with the seconds for which their data is kept.
     pub remove_lists: BTreeMap<String, u64>,
     /// Domains to remove, after the mailboxes.
     pub remove_domains: BTreeSet<String>,

@@ -9,7 +9,7 @@ use quorumail_types::Revision;
 
 use super::{DesiredDomain, DesiredList, DesiredMailbox};
 
-/// Makes revisions. Keyed, so that a revision tells nothing about the password that went into it.
+/// Computes revisions. It is keyed, so that a revision reveals nothing about the password that went into it.
 #[derive(Clone)]
 pub struct FingerprintKey([u8; 32]);
 
@@ -20,7 +20,7 @@ impl fmt::Debug for FingerprintKey {
 }
 
 impl FingerprintKey {
-    /// From a secret of the cluster that stays the same, such as the private key of its authority.
+    /// Derives the key from a stable secret of the cluster, such as the private key of its certificate authority.
     pub fn derive(secret: &str) -> Self {
         Self(blake3::derive_key("quorumail.io directory revision v1", secret.as_bytes()))
     }
@@ -65,7 +65,7 @@ impl FingerprintKey {
             hash.number(mailbox.recipients_per_hour.into());
             limit = Revision::SENDING_LIMIT_MARK;
         }
-        // Those that forward nothing keep the revision that they have.
+        // Mailboxes without forwarding keep their existing revision.
         if !mailbox.forward_to.is_empty() {
             hash.list(&mailbox.forward_to);
             hash.number(u64::from(mailbox.keep_forwarded));

@@ -18,25 +18,25 @@ const MAX_BATCHED_SHARES: usize = 20;
 /// So is a mailbox whose Sieve script, automatic reply and extension are longer.
 const MAX_BATCHED_TEXT_BYTES: usize = 16 << 10;
 
-/// What to do with entries that were put from resources which are not there any more.
+/// How to treat entries whose resources no longer exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Orphans {
-    /// Removes domains that have no mailbox; mailboxes stay. The operator's choice: deletion of a Mailbox comes through
-    /// its finalizer, and a missing object alone never takes an account away.
+    /// Removes domains without a mailbox, and keeps mailboxes. The operator uses this: a Mailbox is deleted through its
+    /// finalizer, and a missing object alone never removes an account.
     RemoveEmptyDomains,
-    /// Removes all; what mailboxes and lists have is kept for this many seconds. For `quorumail dev`, where files are all there is.
+    /// Removes all of them. `quorumail dev` uses this, because its files are the only source of truth.
     RemoveAll {
-        /// Seconds for which it is kept.
+        /// Seconds for which the data of mailboxes and lists is kept.
         keep_seconds: u64,
     },
 }
 
-/// One thing to tell the mailnodes.
+/// One change of the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Makes or changes a domain.
+    /// Creates or updates a domain.
     PutDomain(DesiredDomain),
-    /// Makes or changes a mailbox.
+    /// Creates or updates a mailbox.
     PutMailbox(Box<DesiredMailbox>),
     /// Removes a mailbox.
     DeleteMailbox {
@@ -45,13 +45,13 @@ pub enum Step {
         /// Seconds for which its mail is kept.
         keep_seconds: u64,
     },
-    /// Makes or changes a mailing list.
+    /// Creates or updates a mailing list.
     PutList(Box<DesiredList>),
     /// Removes a mailing list.
     DeleteList {
         /// Its address.
         address: String,
-        /// Seconds for which all that it has is kept.
+        /// Seconds for which its data is kept.
         keep_seconds: u64,
     },
     /// Removes a domain.
@@ -59,7 +59,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// The domain or address that it is about.
+    /// The domain or address that the step changes.
     pub fn subject(&self) -> &str {
         match self {
             Self::PutDomain(domain) => &domain.domain,
@@ -70,7 +70,7 @@ impl Step {
         }
     }
 
-    /// What is sent. Hashes the password where there is one: call it off the async threads.
+    /// The change to send. This may hash a password, so call it off the async threads.
     pub fn to_change(
         &self,
         key: &FingerprintKey,
@@ -146,20 +146,20 @@ pub fn extended(steps: &[Step], changes: Vec<DirectoryChange>) -> Vec<ExtendedCh
     steps.iter().zip(changes).map(join).collect()
 }
 
-/// What has to be said so that the directory holds what is desired, in the order in which it has to be said: removals
-/// free names that others may take, and a domain comes before its mailboxes.
+/// The steps that bring the directory to the desired state, in the order in which they must be applied: removals free
+/// names that others may take, and a domain comes before its mailboxes.
 pub fn diff(desired: &Desired, listing: &Listing, key: &FingerprintKey, orphans: Orphans) -> Vec<Step> {
     let mut steps = Vec::new();
-    let mut going = BTreeMap::new();
+    let mut removed = BTreeMap::new();
     for (address, keep_seconds) in &desired.remove_mailboxes {
         if listing.mailboxes.contains_key(address) && !desired.mailboxes.contains_key(address) {
-            going.insert(address, *keep_seconds);
+            removed.insert(address, *keep_seconds);
         }
     }
     if let Orphans::RemoveAll { keep_seconds } = orphans {
         for (address, entry) in &listing.mailboxes {
             if entry.revision.starts_with(REVISION_PREFIX) && !desired.mailboxes.contains_key(address) {
-                going.entry(address).or_insert(keep_seconds);
+                removed.entry(address).or_insert(keep_seconds);
             }
         }
     }
@@ -167,7 +167,7 @@ pub fn diff(desired: &Desired, listing: &Listing, key: &FingerprintKey, orphans:
         Orphans::RemoveAll { keep_seconds } if revision.starts_with(REVISION_PREFIX) => Some(keep_seconds),
         _ => None,
     };
-    let going_lists: BTreeMap<&String, u64> = listing
+    let removed_lists: BTreeMap<&String, u64> = listing
         .lists
         .iter()
         .filter(|(address, _)| !desired.lists.contains_key(*address))
@@ -176,34 +176,35 @@ pub fn diff(desired: &Desired, listing: &Listing, key: &FingerprintKey, orphans:
             Some((address, named.or_else(|| orphaned(&entry.revision))?))
         })
         .collect();
-    let staying = listing.mailboxes.keys().filter(|address| !going.contains_key(address));
-    let lists = listing.lists.keys().filter(|address| !going_lists.contains_key(address));
-    let staying = staying.chain(lists).chain(desired.lists.keys());
+    let remaining = listing.mailboxes.keys().filter(|address| !removed.contains_key(address));
+    let lists = listing.lists.keys().filter(|address| !removed_lists.contains_key(address));
+    let remaining = remaining.chain(lists).chain(desired.lists.keys());
     let in_use: BTreeSet<&str> =
-        staying.chain(desired.mailboxes.keys()).map(|address| domain_of(address)).collect();
-    let gone = |domain: &String, revision: &str| {
+        remaining.chain(desired.mailboxes.keys()).map(|address| domain_of(address)).collect();
+    let is_removed = |domain: &String, revision: &str| {
         let orphan = revision.starts_with(REVISION_PREFIX) && !in_use.contains(domain.as_str());
         let named = desired.domains.contains_key(domain) || desired.leave_domains.contains(domain);
         !named && (desired.remove_domains.contains(domain) || orphan)
     };
-    let going_domains: Vec<_> = listing
+    let removed_domains: Vec<_> = listing
         .domains
         .iter()
-        .filter(|(domain, entry)| gone(domain, &entry.revision))
+        .filter(|(domain, entry)| is_removed(domain, &entry.revision))
         .map(|(d, _)| d.clone())
         .collect();
 
-    let of_going = |address: &&String| going_domains.iter().any(|domain| domain_of(address) == domain);
-    for address in listing.probes.iter().filter(of_going) {
+    let in_removed_domain =
+        |address: &&String| removed_domains.iter().any(|domain| domain_of(address) == domain);
+    for address in listing.probes.iter().filter(in_removed_domain) {
         steps.push(Step::DeleteMailbox { address: address.clone(), keep_seconds: 0 });
     }
-    for (address, keep_seconds) in going {
+    for (address, keep_seconds) in removed {
         steps.push(Step::DeleteMailbox { address: address.clone(), keep_seconds });
     }
-    for (address, keep_seconds) in going_lists {
+    for (address, keep_seconds) in removed_lists {
         steps.push(Step::DeleteList { address: address.clone(), keep_seconds });
     }
-    steps.extend(going_domains.into_iter().map(Step::DeleteDomain));
+    steps.extend(removed_domains.into_iter().map(Step::DeleteDomain));
     for (name, domain) in &desired.domains {
         if listing.domains.get(name).is_none_or(|entry| entry.revision != key.domain(domain)) {
             steps.push(Step::PutDomain(domain.clone()));
@@ -222,7 +223,7 @@ pub fn diff(desired: &Desired, listing: &Listing, key: &FingerprintKey, orphans:
     steps
 }
 
-/// Batches of steps for one call each: a list may be as large as many mailboxes, and goes alone.
+/// Splits steps into batches for one call each. A list may be as large as many mailboxes, and is sent alone.
 pub fn batches(steps: &[Step]) -> Vec<&[Step]> {
     let alone = |step: &Step| match step {
         Step::PutMailbox(mailbox) => {

@@ -80,7 +80,7 @@ fn domains_are_put_before_their_mailboxes() {
 }
 
 #[test]
-fn what_is_there_already_is_not_said_again() {
+fn an_unchanged_entry_is_not_sent_again() {
     let wanted = desired(&["x.org"], &["a@x.org"]);
     assert!(kept(&wanted, &listing(&wanted)).is_empty());
 }
@@ -213,7 +213,7 @@ fn mailboxes_of_probes_are_nobodys_and_go_with_their_domain() {
 }
 
 #[test]
-fn the_hash_of_a_drawn_password_is_one_that_is_checked_quickly() {
+fn the_hash_of_a_generated_password_is_one_that_is_checked_quickly() {
     use argon2::password_hash::{PasswordHash, PasswordVerifier as _};
     let hash = hash_of_random("0123456789abcdef").unwrap();
     assert!(hash.starts_with("$argon2id$v=19$m=8,t=1,p=1$"), "{hash}");
@@ -274,12 +274,12 @@ fn a_password_is_hashed_with_argon2id_and_a_fresh_salt() {
 }
 
 #[test]
-fn a_password_that_was_drawn_is_hashed_at_little_cost_and_has_the_same_revision() {
+fn a_generated_password_is_hashed_at_little_cost_and_has_the_same_revision() {
     let mut hasher = Hasher::new();
     let chosen = mailbox("a@x.org", "kT3mVwHqJ7ANxRcEYpd6fgzW");
     let drawn = DesiredMailbox { credential: chosen.credential.clone().generated(), ..chosen.clone() };
     assert_eq!(key().mailbox(&drawn), key().mailbox(&chosen), "nothing is to be said anew");
-    // The cheap one after a costly one, which has left more room to work in.
+    // A cheap hash after a costly one, which has left a larger scratch buffer.
     let hashes = [&chosen, &drawn].map(|mailbox| mailbox.credential.hashed(&mut hasher).unwrap());
     assert!(hashes[0].starts_with("$argon2id$v=19$m=19456,t=2,p=1$"), "{}", hashes[0]);
     assert!(hashes[1].starts_with("$argon2id$v=19$m=8,t=1,p=1$"), "{}", hashes[1]);
