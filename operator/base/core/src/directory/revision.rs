@@ -9,7 +9,7 @@ use quorumail_types::Revision;
 
 use super::{DesiredDomain, DesiredList, DesiredMailbox};
 
-/// Makes revisions. Keyed, so that a revision tells nothing about the password that went into it.
+/// Computes revisions. It is keyed, so that a revision reveals nothing about the password that went into it.
 #[derive(Clone)]
 pub struct FingerprintKey([u8; 32]);
 
@@ -20,7 +20,7 @@ impl fmt::Debug for FingerprintKey {
 }
 
 impl FingerprintKey {
-    /// From a secret of the cluster that stays the same, such as the private key of its authority.
+    /// Derives the key from a stable secret of the cluster, such as the private key of its certificate authority.
     pub fn derive(secret: &str) -> Self {
         Self(blake3::derive_key("quorumail.io directory revision v1", secret.as_bytes()))
     }
@@ -65,7 +65,7 @@ impl FingerprintKey {
             hash.number(mailbox.recipients_per_hour.into());
             limit = Revision::SENDING_LIMIT_MARK;
         }
-        // Those that forward nothing keep the revision that they have.
+        // Mailboxes without forwarding keep their existing revision.
         if !mailbox.forward_to.is_empty() {
             hash.list(&mailbox.forward_to);
             hash.number(u64::from(mailbox.keep_forwarded));
@@ -100,7 +100,8 @@ impl FingerprintKey {
         hash.number(list.subscription as u64);
         hash.number(list.max_bytes);
         hash.number(u64::from(list.archive));
-        list.owner.mark(&hash.finish())
+        let extension = hash.extension(list.owner.extension());
+        list.owner.mark(&(hash.finish() + &extension))
     }
 }
 
@@ -167,7 +168,7 @@ impl Fields {
         Revision::USER_FORWARDING_MARK
     }
 
-    /// Adds the settings that [`DesiredMailbox`] has no fields for, if any is set, and returns their mark.
+    /// Adds the settings that the desired state has no fields for, if any is set, and returns their mark.
     fn extension(&mut self, extension: &[u8]) -> String {
         if extension.is_empty() {
             return String::new();

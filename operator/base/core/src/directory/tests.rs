@@ -80,7 +80,7 @@ fn domains_are_put_before_their_mailboxes() {
 }
 
 #[test]
-fn what_is_there_already_is_not_said_again() {
+fn an_unchanged_entry_is_not_sent_again() {
     let wanted = desired(&["x.org"], &["a@x.org"]);
     assert!(kept(&wanted, &listing(&wanted)).is_empty());
 }
@@ -157,6 +157,41 @@ fn a_setting_without_a_field_is_kept_and_changes_the_revision() {
 }
 
 #[test]
+fn an_additional_setting_changes_the_revision_and_is_sent_beside_the_change() {
+    let steps = |additional: &[u8]| {
+        // The released part of an extension travels in the change itself.
+        let room = MailboxSettings { room: true, ..Default::default() }.to_extension();
+        let owner = |released: &[u8]| Owner::default().with_extension([released, additional].concat());
+        let list = serde_yaml::from_str("{address: news@x.org}").unwrap();
+        [
+            Step::PutDomain(DesiredDomain { owner: owner(&[]), ..domain("x.org") }),
+            Step::PutMailbox(Box::new(DesiredMailbox {
+                owner: owner(&room),
+                credential: Credential::None,
+                ..mailbox("a@x.org", "secret")
+            })),
+            Step::PutList(Box::new(DesiredList::new(&list, owner(&[]), []))),
+        ]
+    };
+    let mut revisions = BTreeSet::new();
+    // Field 599, which this version does not know.
+    for additional in [Vec::new(), vec![0xB8, 0x25, 1], vec![0xB8, 0x25, 2]] {
+        let steps = steps(&additional);
+        let changes = steps.iter().map(|step| step.to_change(&key(), &mut Hasher::new()).unwrap());
+        for change in extended(&steps, changes.collect()) {
+            assert_eq!(change.extension, additional);
+            revisions.insert(match change.released() {
+                Some(Change::PutDomain(put)) => put.revision.clone(),
+                Some(Change::PutMailbox(put)) if put.room => put.revision.clone(),
+                Some(Change::PutList(put)) => put.revision.clone(),
+                other => panic!("{other:?}"),
+            });
+        }
+    }
+    assert_eq!(revisions.len(), 9);
+}
+
+#[test]
 fn removals_come_first_and_domains_after_their_mailboxes() {
     let before = listing(&desired(&["old.org"], &["a@old.org"]));
     let mut wanted = desired(&["x.org"], &[]);
@@ -178,7 +213,7 @@ fn mailboxes_of_probes_are_nobodys_and_go_with_their_domain() {
 }
 
 #[test]
-fn the_hash_of_a_drawn_password_is_one_that_is_checked_quickly() {
+fn the_hash_of_a_generated_password_is_one_that_is_checked_quickly() {
     use argon2::password_hash::{PasswordHash, PasswordVerifier as _};
     let hash = hash_of_random("0123456789abcdef").unwrap();
     assert!(hash.starts_with("$argon2id$v=19$m=8,t=1,p=1$"), "{hash}");
@@ -239,12 +274,12 @@ fn a_password_is_hashed_with_argon2id_and_a_fresh_salt() {
 }
 
 #[test]
-fn a_password_that_was_drawn_is_hashed_at_little_cost_and_has_the_same_revision() {
+fn a_generated_password_is_hashed_at_little_cost_and_has_the_same_revision() {
     let mut hasher = Hasher::new();
     let chosen = mailbox("a@x.org", "kT3mVwHqJ7ANxRcEYpd6fgzW");
     let drawn = DesiredMailbox { credential: chosen.credential.clone().generated(), ..chosen.clone() };
     assert_eq!(key().mailbox(&drawn), key().mailbox(&chosen), "nothing is to be said anew");
-    // The cheap one after a costly one, which has left more room to work in.
+    // A cheap hash after a costly one, which has left a larger scratch buffer.
     let hashes = [&chosen, &drawn].map(|mailbox| mailbox.credential.hashed(&mut hasher).unwrap());
     assert!(hashes[0].starts_with("$argon2id$v=19$m=19456,t=2,p=1$"), "{}", hashes[0]);
     assert!(hashes[1].starts_with("$argon2id$v=19$m=8,t=1,p=1$"), "{}", hashes[1]);

@@ -90,28 +90,28 @@ async fn addresses(resolver: &TokioResolver, asked: &BlockLists, host: &str) -> 
 }
 
 async fn look_up_all(resolver: &TokioResolver, asked: BlockLists, host: String) -> BlockListLookup {
-        let (addresses, problem) = match addresses(resolver, &asked, &host).await {
-            Ok(addresses) => (addresses, String::new()),
-            Err(problem) => (Vec::new(), problem),
-        };
-        let pairs: Vec<(String, IpAddr)> = asked
-            .lists
-            .iter()
-            .flat_map(|list| addresses.iter().map(move |address| (list.clone(), *address)))
-            .collect();
-        let verdicts = futures::stream::iter(pairs)
-            .map(|(list, address)| async move {
-                let verdict = look_up(resolver, address, &list).await;
-                ((list, address), verdict)
-            })
-            .buffer_unordered(CONCURRENT_QUERIES)
-            .collect::<BTreeMap<_, _>>()
-            .await;
-        let is_clear = problem.is_empty() && verdicts.values().all(|verdict| *verdict == Verdict::Clear);
-        // Jitter, so that the lookups of many clusters do not stay synchronized.
-        let wait =
-            if is_clear { LOOKUP_INTERVAL } else { RECHECK_INTERVAL }.mul_f64(rand::random_range(0.9..1.1));
-        BlockListLookup { asked, host, verdicts, problem, next: Instant::now() + wait }
+    let (addresses, problem) = match addresses(resolver, &asked, &host).await {
+        Ok(addresses) => (addresses, String::new()),
+        Err(problem) => (Vec::new(), problem),
+    };
+    let pairs: Vec<(String, IpAddr)> = asked
+        .lists
+        .iter()
+        .flat_map(|list| addresses.iter().map(move |address| (list.clone(), *address)))
+        .collect();
+    let verdicts = futures::stream::iter(pairs)
+        .map(|(list, address)| async move {
+            let verdict = look_up(resolver, address, &list).await;
+            ((list, address), verdict)
+        })
+        .buffer_unordered(CONCURRENT_QUERIES)
+        .collect::<BTreeMap<_, _>>()
+        .await;
+    let is_clear = problem.is_empty() && verdicts.values().all(|verdict| *verdict == Verdict::Clear);
+    // Jitter, so that the lookups of many clusters do not stay synchronized.
+    let wait =
+        if is_clear { LOOKUP_INTERVAL } else { RECHECK_INTERVAL }.mul_f64(rand::random_range(0.9..1.1));
+    BlockListLookup { asked, host, verdicts, problem, next: Instant::now() + wait }
 }
 
 /// Runs until it is dropped. The cluster's next status has the result.

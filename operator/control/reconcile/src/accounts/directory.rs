@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use quorumail_client::admin::{AdminClient, AdminError, Listing};
 use quorumail_core::accounts::{Members, renames::Renames};
 use quorumail_proto::admin::{
-    DirectoryChange, DirectoryResult, DomainEntry, ListEntry, MailboxEntry, RenamedEntry, ReusedReference,
-    directory_change::Change,
+    DirectoryChange, DirectoryResult, DomainEntry, ExtendedChange, ListEntry, MailboxEntry, RenamedEntry,
+    ReusedReference, directory_change::Change,
 };
 
 /// The calls that a round makes. [`AdminClient`] documents them.
@@ -24,7 +24,7 @@ pub trait Directory: Sync {
     /// The password hashes that these mailboxes were last put with.
     async fn hashes(&self, addresses: Vec<String>) -> Result<HashMap<String, String>, AdminError>;
     /// Applies changes in order, and returns one result for each.
-    async fn apply(&self, changes: Vec<DirectoryChange>) -> Result<Vec<DirectoryResult>, AdminError>;
+    async fn apply(&self, changes: Vec<ExtendedChange>) -> Result<Vec<DirectoryResult>, AdminError>;
     /// Renames an entry. The inner error is the reason for a refusal.
     async fn rename(&self, from: &str, to: &str) -> Result<Result<(), String>, AdminError>;
     /// Makes the mailnodes defer mail for unknown recipients, which a restore may still bring.
@@ -53,8 +53,8 @@ impl Directory for AdminClient {
         self.declared_hashes(addresses).await
     }
 
-    async fn apply(&self, changes: Vec<DirectoryChange>) -> Result<Vec<DirectoryResult>, AdminError> {
-        self.apply_directory(changes).await
+    async fn apply(&self, changes: Vec<ExtendedChange>) -> Result<Vec<DirectoryResult>, AdminError> {
+        self.apply_extended(changes).await
     }
 
     async fn rename(&self, from: &str, to: &str) -> Result<Result<(), String>, AdminError> {

@@ -9,8 +9,8 @@ use quorumail_client::{
     pki::CertifiedPem,
 };
 use quorumail_proto::admin::{
-    DirectoryChange, DirectoryResult, RenamedEntry, ReusedReference, directory_change::Change,
-    directory_result::Code,
+    DirectoryChange, DirectoryResult, ExtendedChange, RenamedEntry, ReusedReference,
+    directory_change::Change, directory_result::Code,
 };
 
 use super::{Directory, directory::record};
@@ -51,7 +51,8 @@ impl Default for MemoryDirectory {
 }
 
 impl State {
-    fn apply(&mut self, change: &DirectoryChange) -> Code {
+    fn apply(&mut self, change: &ExtendedChange) -> Code {
+        let change = &DirectoryChange { change: change.released().cloned() };
         let Some(kind) = &change.change else { return Code::Invalid };
         let removal = |address: &str, seconds: u64| {
             format!("{} {address}", if seconds == 0 { "purge" } else { "delete" })
@@ -110,7 +111,7 @@ impl Directory for MemoryDirectory {
         Ok(HashMap::new())
     }
 
-    async fn apply(&self, changes: Vec<DirectoryChange>) -> Result<Vec<DirectoryResult>, AdminError> {
+    async fn apply(&self, changes: Vec<ExtendedChange>) -> Result<Vec<DirectoryResult>, AdminError> {
         let mut state = self.state.lock();
         let result =
             |code: Code| DirectoryResult { code: code.into(), message: "no".to_owned(), partition: 0 };

@@ -6,7 +6,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use quorumail_client::admin::Listing;
 use quorumail_core::{
     accounts::{Members, plan::Plan, renames::Renames},
-    directory::{FingerprintKey, HASHERS, Step, batches, with_hasher},
+    directory::{FingerprintKey, HASHERS, Step, batches, extended, with_hasher},
 };
 use quorumail_crds::condition::reason;
 use quorumail_proto::admin::{DirectoryChange, DirectoryResult, directory_result::Code};
@@ -103,7 +103,7 @@ impl<H: Host> Sender<'_, H> {
 
     /// Sends a batch, and records the accepted changes in the listing.
     async fn apply(&mut self, batch: &Batch) -> Result<Vec<DirectoryResult>, RoundError> {
-        let results = self.directory.apply(batch.changes.clone()).await;
+        let results = self.directory.apply(extended(&batch.steps, batch.changes.clone())).await;
         for (index, (step, change)) in batch.steps.iter().zip(&batch.changes).enumerate() {
             let result = results.as_ref().ok().and_then(|all| all.get(index));
             self.host.observe(step, result.map(DirectoryResult::code), self.listing);
