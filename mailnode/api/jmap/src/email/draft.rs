@@ -13,7 +13,7 @@ use quorumail_message::{headers::has_field, rfc5322_date, transfer::transfer_for
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::headers::{self, HeaderProperty};
+use super::headers::HeaderProperty;
 
 /// Levels of multiparts.
 const MAX_DEPTH: usize = 16;

@@ -12,7 +12,8 @@ fn cluster(spec: &str) -> MailCluster {
 
 /// The first `responding` of three nodes are in this phase.
 fn observed(cluster: &MailCluster, phase: StandbyPhase, responding: usize) -> ObservedStandby {
-    let mount = MountState { source_partitions: Some(4), ..MountState::default() };
+    let mut mount = MountState::default();
+    mount.source_partitions = Some(4);
     let node = StandbyStatus {
         phase: phase.into(),
         source: "mail/main".to_owned(),
@@ -47,8 +48,9 @@ fn brief(status: &MailClusterStatus, kind: &str) -> String {
 fn no_pod_starts_before_the_source_is_resolved() {
     let cluster = cluster("recovery: {source: {}}");
     assert!(ObservedStandby::new(&cluster, None).blocker(&cluster).is_some());
-    let problem = Some(("WrongKey".to_owned(), "use another".to_owned()));
-    let standby = ObservedStandby::new(&cluster, Some(MountState { problem, ..MountState::default() }));
+    let mut mount = MountState::default();
+    mount.problem = Some(("WrongKey".to_owned(), "use another".to_owned()));
+    let standby = ObservedStandby::new(&cluster, Some(mount));
     assert!(standby.blocker(&cluster).is_some());
     let status = amended(&cluster, &standby, None);
     assert_eq!(

@@ -83,7 +83,7 @@ impl<H: Host> Sender<'_, H> {
             let is_domain = |name: &str| !name.contains('@') && !deferred.names.contains(name);
             self.report(members, plan, &is_domain).await?;
         }
-        if !tally.is_final()? {
+        if !tally.are_refusals_final()? {
             return Ok(false);
         }
         let report = Report { members, plan, listing: self.listing, refusals: self.refusals };
@@ -178,7 +178,7 @@ impl Tally {
 
     /// False if another change may have freed a name that was in conflict. If nothing has changed, its holder keeps it,
     /// and the step waits for the next full listing.
-    fn is_final(self) -> Result<bool, RoundError> {
+    fn are_refusals_final(self) -> Result<bool, RoundError> {
         match self.last_unavailable {
             Some(unavailable) => Err(RoundError::Unfinished { count: self.unavailable, unavailable }),
             None => Ok(self.conflicts == 0 || self.accepted == 0),
@@ -259,7 +259,7 @@ mod tests {
                 let result = DirectoryResult { code: (*code).into(), ..DirectoryResult::default() };
                 tally.add(&[Step::DeleteDomain("x.org".to_owned())], &[result]);
             }
-            assert_eq!(tally.is_final().ok(), expected, "{codes:?}");
+            assert_eq!(tally.are_refusals_final().ok(), expected, "{codes:?}");
         }
     }
 
