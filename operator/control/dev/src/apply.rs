@@ -124,18 +124,17 @@ async fn apply(
     resources: &Resources,
 ) -> Result<Outcome, ApplyError> {
     reconciler.reset();
-    let mut host = Files { memory, resources, outcome: Outcome::default(), warnings: Vec::new() };
+    let mut host = Files { memory, resources };
     for _ in 0..MAX_ROUNDS {
         match reconciler.round(&mut host, directory, key, members(resources)).await? {
-            Progress::Done => break,
-            Progress::Again => {}
+            Progress::Done => return Ok(host.memory.take_outcome()),
+            Progress::Again | Progress::Conflicts(_) => {}
             Progress::AwaitsLevel => {
                 return Err(ApplyError::Unavailable(1, AdminClient::RENAME_UNSUPPORTED.to_owned()));
             }
         }
     }
-    host.outcome.problems.append(&mut host.warnings);
-    Ok(host.outcome)
+    Err(ApplyError::Unavailable(1, format!("the accounts still change after {MAX_ROUNDS} rounds")))
 }
 
 #[cfg(test)]

@@ -61,6 +61,10 @@ pub(crate) struct Memory {
     pub(crate) observations: Observations,
     /// The desks in service, which hold the approvals.
     pub(crate) desks: Vec<Desk>,
+    /// Kept until an attempt succeeds, so that a failure does not hide a new password from the user.
+    outcome: Outcome,
+    /// The warnings about removals in those attempts.
+    warnings: BTreeSet<String>,
 }
 
 impl Memory {
@@ -81,6 +85,12 @@ impl Memory {
         Ok(all)
     }
 
+    /// The changes since the last call, and the problems of the last round.
+    pub(crate) fn take_outcome(&mut self) -> Outcome {
+        self.outcome.problems.extend(std::mem::take(&mut self.warnings));
+        std::mem::take(&mut self.outcome)
+    }
+
     /// Records the deletion policies, which can no longer be read once their objects are gone.
     fn remember(&mut self, members: &Members, resources: &Resources) {
         let mailboxes = members.mailboxes.iter().map(|m| (m.spec.address.to_lowercase(), keep_seconds(m)));
@@ -94,10 +104,6 @@ impl Memory {
 pub(crate) struct Files<'a> {
     pub(crate) memory: &'a mut Memory,
     pub(crate) resources: &'a Resources,
-    /// The changes of all rounds, and the problems of the last one.
-    pub(crate) outcome: Outcome,
-    /// About the removals of all rounds.
-    pub(crate) warnings: Vec<String>,
 }
 
 #[async_trait]
@@ -111,7 +117,10 @@ impl Host for Files<'_> {
     async fn prepare(&mut self, members: &mut Members, listing: &Listing) -> Result<Secrets, ApplyError> {
         let memory = &mut *self.memory;
         holders::discard_passwords(&memory.dir, &members.mailboxes, listing)?;
-        let secrets = memory.secrets(members, self.resources, &mut self.outcome.new_passwords).await?;
+        let mut new_passwords = Vec::new();
+        let secrets = memory.secrets(members, self.resources, &mut new_passwords).await;
+        memory.outcome.new_passwords.append(&mut new_passwords);
+        let secrets = secrets?;
         memory.proofs.refresh(members, &state::dns_records(&memory.dir)?).await;
         members.domains = memory.proofs.with_status(&members.domains);
         Ok(secrets)
@@ -139,7 +148,7 @@ impl Host for Files<'_> {
     }
 
     fn after_rename(&mut self, rename: &Rename) -> Result<(), ApplyError> {
-        self.outcome.changes += 1;
+        self.memory.outcome.changes += 1;
         Ok(secrets::move_secrets(&self.memory.dir, rename, true)?)
     }
 
@@ -152,7 +161,8 @@ impl Host for Files<'_> {
 
     async fn select(&mut self, steps: &mut Vec<Step>, report: &Report<'_>, renames: &Renames) -> Deferred {
         keep_what_is_written(steps, report, renames, self.resources.problems.is_empty());
-        self.warnings.extend(self.memory.removals.review(steps, self.resources).await);
+        let warnings = self.memory.removals.review(steps, self.resources).await;
+        self.memory.warnings.extend(warnings);
         self.memory.remember(report.members, self.resources);
         Deferred::default()
     }
@@ -161,7 +171,7 @@ impl Host for Files<'_> {
         if code != Some(Code::Ok) {
             return;
         }
-        self.outcome.changes += 1;
+        self.memory.outcome.changes += 1;
         if let Step::DeleteMailbox { address, .. } | Step::DeleteList { address, .. } = step {
             self.memory.keep.remove(address);
             self.memory.removals.forget(address);
@@ -170,7 +180,7 @@ impl Host for Files<'_> {
 
     async fn finish(&mut self, report: &Report<'_>, _: &Deferred) -> Result<(), ApplyError> {
         self.memory.observations = Observations::of(report);
-        self.outcome.problems = problems(report, self.resources);
+        self.memory.outcome.problems = problems(report, self.resources);
         Ok(())
     }
 }

@@ -223,6 +223,7 @@ impl Worker {
         let leaving = host.leaving;
         Ok(match progress {
             Progress::Again => Next::Now,
+            Progress::Conflicts(count) => return Err(SyncError::Unfinished(count)),
             Progress::AwaitsLevel => Next::At(Instant::now() + RENAME_RETRY_INTERVAL),
             Progress::Done => self.uncertain_until(leaving).map_or(Next::Resync, Next::At),
         })

@@ -66,7 +66,9 @@ impl State {
             }
             Change::PutList(put) => {
                 let is_member = |address: &String| put.members.iter().any(|one| one.address == *address);
-                self.reused.retain(|one| one.owner != put.address || is_member(&one.address));
+                if !self.failing.contains_key(&put.address) {
+                    self.reused.retain(|one| one.owner != put.address || is_member(&one.address));
+                }
                 (&put.address, format!("put {} of {}", put.address, put.members.len()), &[][..])
             }
             Change::DeleteMailbox(delete) => {

@@ -45,6 +45,8 @@ pub enum Progress {
     Done,
     /// At once.
     Again,
+    /// After a backoff: this many changes met conflicts that the round's other changes may have resolved.
+    Conflicts(usize),
     /// Soon: a rename waits for the cluster to raise its format level.
     AwaitsLevel,
 }
@@ -121,6 +123,7 @@ impl Reconciler {
         let abandoned = self.abandoned_probes(&snapshot.listing);
         let Snapshot { listing, reused, .. } = &mut snapshot;
         let mut sender = Sender { host, directory, key, listing, refusals: &mut self.refusals };
+        let known = reused.clone();
         // Before the diff, which then adds the selected members again, for the new holders of their addresses.
         for step in reused::deselect(&plan, &members.lists, reused) {
             sender.send_one(step).await?;
@@ -135,15 +138,16 @@ impl Reconciler {
         if has_steps && sender.listing.domains.is_empty() && sender.host.awaits_restore() {
             expect_restore(directory).await.map_err(RoundError::from)?;
         }
-        if !sender.send_all(steps, &members, &plan, &deferred).await? {
-            return Ok(Progress::Again);
+        if let count @ 1.. = sender.send_all(steps, &members, &plan, &deferred).await? {
+            return Ok(Progress::Conflicts(count));
         }
 
         // A new account may have taken an address that other resources still refer to.
         let mut has_new_references = false;
         if has_steps {
             let current = directory.reused().await.map_err(RoundError::from)?;
-            has_new_references = current != *reused;
+            // They equal the known ones if the list that would have dropped some was refused.
+            has_new_references = current != *reused && current != known;
             *reused = current;
         }
         self.snapshot = Some(snapshot);

@@ -51,14 +51,14 @@ impl<H: Host> Sender<'_, H> {
     }
 
     /// Sends the steps in batches, and reports on the resources of each batch as soon as it has its results.
-    /// Returns whether the refusals are final.
+    /// Returns the number of conflicts that are worth another attempt.
     pub(super) async fn send_all(
         &mut self,
         steps: Vec<Step>,
         members: &Members,
         plan: &Plan,
         deferred: &Deferred,
-    ) -> Result<bool, H::Error> {
+    ) -> Result<usize, H::Error> {
         let pending: HashSet<&str> = steps.iter().map(Step::subject).collect();
         let is_unaffected = |name: &str| !pending.contains(name) && !deferred.names.contains(name);
         self.report(members, plan, &is_unaffected).await?;
@@ -83,12 +83,12 @@ impl<H: Host> Sender<'_, H> {
             let is_domain = |name: &str| !name.contains('@') && !deferred.names.contains(name);
             self.report(members, plan, &is_domain).await?;
         }
-        if !tally.are_refusals_final()? {
-            return Ok(false);
+        if let count @ 1.. = tally.open_conflicts()? {
+            return Ok(count);
         }
         let report = Report { members, plan, listing: self.listing, refusals: self.refusals };
         self.host.finish(&report, deferred).await?;
-        Ok(true)
+        Ok(0)
     }
 
     async fn report(
@@ -176,12 +176,12 @@ impl Tally {
         }
     }
 
-    /// False if another change may have freed a name that was in conflict. If nothing has changed, its holder keeps it,
-    /// and the step waits for the next full listing.
-    fn are_refusals_final(self) -> Result<bool, RoundError> {
+    /// The conflicts whose name another change may have freed. If nothing has changed, each holder keeps its name, and
+    /// the steps wait for the next full listing.
+    fn open_conflicts(self) -> Result<usize, RoundError> {
         match self.last_unavailable {
             Some(unavailable) => Err(RoundError::Unfinished { count: self.unavailable, unavailable }),
-            None => Ok(self.conflicts == 0 || self.accepted == 0),
+            None => Ok(if self.accepted == 0 { 0 } else { self.conflicts }),
         }
     }
 }
@@ -248,10 +248,10 @@ mod tests {
     fn a_name_that_another_keeps_is_not_asked_for_again_and_again() {
         use Code::{Conflict, Invalid, Ok, Unavailable};
         for (codes, expected) in [
-            (vec![], Some(true)),
-            (vec![Ok, Invalid], Some(true)),
-            (vec![Conflict, Ok], Some(false)),
-            (vec![Conflict, Invalid], Some(true)),
+            (vec![], Some(0)),
+            (vec![Ok, Invalid], Some(0)),
+            (vec![Conflict, Ok], Some(1)),
+            (vec![Conflict, Invalid], Some(0)),
             (vec![Conflict, Unavailable], None),
         ] {
             let mut tally = Tally::default();
@@ -259,7 +259,7 @@ mod tests {
                 let result = DirectoryResult { code: (*code).into(), ..DirectoryResult::default() };
                 tally.add(&[Step::DeleteDomain("x.org".to_owned())], &[result]);
             }
-            assert_eq!(tally.are_refusals_final().ok(), expected, "{codes:?}");
+            assert_eq!(tally.open_conflicts().ok(), expected, "{codes:?}");
         }
     }
 

@@ -129,6 +129,12 @@ async fn a_selector_makes_the_new_holder_of_an_address_a_member() {
     cluster.reconciler.reset();
     assert_eq!(cluster.settle().await, ["put all@x.org of 0", "put all@x.org of 1"]);
     assert_eq!(cluster.reasons("all"), [reason::SYNCED]);
+
+    cluster.state().reused = vec![reference("all@x.org", "spec.members", "a@x.org")];
+    cluster.state().failing.insert("all@x.org".to_owned(), Code::Invalid);
+    cluster.set("b", "{address: b@x.org}");
+    cluster.reconciler.reset();
+    assert_eq!(cluster.round().await.unwrap(), Progress::Done, "a refused list must not cause a loop");
 }
 
 #[tokio::test]
