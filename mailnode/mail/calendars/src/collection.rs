@@ -363,3 +363,22 @@ impl Collection {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_is_bounded_but_never_skips_a_large_item() {
+        for (sizes, length) in [
+            (Vec::new(), 0),
+            (vec![READ_BYTES + 1, 1], 1),
+            (vec![1, READ_BYTES, 1], 1),
+            (vec![READ_BYTES - 1, 1, 1], 2),
+            (vec![1; READ_ITEMS + 1], READ_ITEMS),
+        ] {
+            let entries: Vec<Entry> = sizes.iter().map(|&size| Entry { size, ..Entry::default() }).collect();
+            assert_eq!(Collection::batch_length(&entries), length, "{sizes:?}");
+        }
+    }
+}

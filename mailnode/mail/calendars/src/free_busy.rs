@@ -187,3 +187,42 @@ pub(crate) async fn answer_as_room(room: &Account, mut event: Component) -> Resu
     })
     .await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::event;
+
+    // RFC 4791 7.10.
+    #[test]
+    fn a_transparent_cancelled_or_declined_event_leaves_the_time_free() {
+        for (lines, answer, is_tentative) in [
+            ("", None, Some(false)),
+            ("CLASS:PRIVATE", None, Some(false)),
+            ("STATUS:CONFIRMED", Some("ACCEPTED"), Some(false)),
+            ("STATUS:TENTATIVE", None, Some(true)),
+            ("", Some("TENTATIVE"), Some(true)),
+            ("", Some("NEEDS-ACTION"), Some(true)),
+            ("", Some("DECLINED"), None),
+            ("STATUS:CANCELLED", Some("ACCEPTED"), None),
+            ("TRANSP:TRANSPARENT", None, None),
+        ] {
+            let (item, calendar) = Item::new(Kind::Calendar, "a.ics", event(lines)).unwrap();
+            let occurrence = Series::new(&calendar).first_of(&calendar.children[0], &Zone::UTC).unwrap();
+            let listed = Listed { item: &item, occurrence: &occurrence, answer: answer.map(str::to_owned) };
+            assert_eq!(listed.busy().map(|busy| busy.is_tentative), is_tentative, "{lines} {answer:?}");
+        }
+    }
+
+    #[test]
+    fn busy_times_reveal_neither_the_boundaries_between_events_nor_times_outside_the_range() {
+        let firm = |start, end| Busy { start, end, is_tentative: false };
+        let tentative = |start, end| Busy { start, end, is_tentative: true };
+        let events =
+            vec![firm(80, 120), firm(30, 40), tentative(35, 50), firm(0, 30), firm(15, 20), firm(41, 45)];
+        assert_eq!(
+            merged(events, &(10..100)),
+            [firm(10, 40), tentative(35, 50), firm(41, 45), firm(80, 100)]
+        );
+    }
+}

@@ -199,3 +199,59 @@ pub async fn restore(account: &Account, records: Vec<(String, Vec<u8>)>) -> Resu
     }
     Ok((added, kept))
 }
+
+#[cfg(test)]
+mod tests {
+    use quorumail_store::mailbox_data::INVITATION_OUTBOX_PREFIX;
+
+    use super::*;
+    use crate::samples::{contact, event};
+
+    #[test]
+    fn only_an_update_replaces_or_deletes_an_item() {
+        let update = |content| Source::Update { name: "a.ics".to_owned(), etag: "old".to_owned(), content };
+        let restored = |content| Source::Restored { name: "a.ics".to_owned(), content };
+        // Whether an item is written, and the ETag that it replaces; `None` if the source is refused.
+        for (source, expected) in [
+            (Source::New(event("")), Some((true, None))),
+            (Source::New(String::new()), None),
+            (restored(event("")), Some((true, None))),
+            (restored(String::new()), None),
+            (update(event("")), Some((true, Some("old")))),
+            (update(String::new()), Some((false, Some("old")))),
+            (update("not a calendar".to_owned()), None),
+        ] {
+            let prepared = prepare(Kind::Calendar, source.clone()).ok();
+            let effect =
+                prepared.as_ref().map(|prepared| (prepared.item.is_some(), prepared.replaces.as_deref()));
+            assert_eq!(effect, expected, "{source:?}");
+        }
+    }
+
+    #[test]
+    fn a_repeated_import_finds_its_contacts_and_different_contacts_never_share_a_name() {
+        let name = |lines: &str| prepare(Kind::Contacts, Source::New(contact(lines))).unwrap().name;
+        assert_eq!(name("UID:a/b\nFN:Ann"), name("UID:a/b\nFN:Ann Lee"));
+        assert_ne!(name("UID:a\nFN:Ann"), name("UID:b\nFN:Ann"));
+        // A vCard before version 4.0 needs no UID.
+        let first = name("FN:Ann\nTEL:1");
+        assert_eq!(first, name("FN:Ann\nTEL:1"));
+        assert_ne!(first, name("FN:Ann\nTEL:2"));
+    }
+
+    #[test]
+    fn a_restore_takes_collections_and_items_but_no_sync_state_and_no_unsent_invitation() {
+        let path = "calendars/work";
+        for (key, is_taken) in [
+            (keys::properties(path), true),
+            (keys::part(path, "a.ics", 0), true),
+            (keys::state(path), false),
+            (keys::entry(path, "a.ics"), false),
+            (keys::uid(path, "0"), false),
+            (keys::log(path, 1), false),
+            (format!("{INVITATION_OUTBOX_PREFIX}1"), false),
+        ] {
+            assert_eq!(is_restored_here(&key), is_taken, "{key}");
+        }
+    }
+}

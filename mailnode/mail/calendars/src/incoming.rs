@@ -249,3 +249,49 @@ pub async fn answer(account: &Account, invitation: Component, status: &'static s
     };
     calendar.change(&name, decide).await.map(drop)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::event;
+
+    /// A MIME entity with an event and this method.
+    fn calendar_part(method: &str) -> String {
+        let calendar = event("").replace("VERSION:2.0", &format!("VERSION:2.0\nMETHOD:{method}"));
+        format!("Content-Type: text/calendar; method={method}\n\n{calendar}")
+    }
+
+    /// The method of the scheduling message that is found in a mail with a text and this part.
+    fn method_found(part: &str) -> Option<String> {
+        let message = format!(
+            "From: ann@example.org\nContent-Type: multipart/mixed; boundary=part\n\n\
+             --part\nContent-Type: text/plain\n\nHello\n--part\n{part}\n--part--\n"
+        );
+        let message = message.replace('\n', "\r\n");
+        extract(message.as_bytes()).map(|calendar| calendar.text("METHOD"))
+    }
+
+    #[test]
+    fn only_a_valid_invitation_cancellation_or_reply_is_applied() {
+        for method in ["REQUEST", "CANCEL", "REPLY"] {
+            assert!(may_schedule(calendar_part(method).as_bytes()));
+            assert_eq!(method_found(&calendar_part(method)).as_deref(), Some(method));
+        }
+        for part in [
+            calendar_part("PUBLISH"),
+            calendar_part("COUNTER"),
+            calendar_part("REQUEST").replace("text/calendar", "text/plain"),
+            calendar_part("CANCEL").replace("UID:one\n", ""),
+            format!("Content-Type: text/calendar\n\n{}", event("")),
+        ] {
+            assert_eq!(method_found(&part), None, "{part}");
+        }
+    }
+
+    #[test]
+    fn a_cancellation_in_an_attached_message_is_not_applied() {
+        let attached =
+            format!("Content-Type: message/rfc822\n\nFrom: ben@example.org\n{}", calendar_part("CANCEL"));
+        assert_eq!(method_found(&attached), None);
+    }
+}

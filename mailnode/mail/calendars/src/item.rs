@@ -127,3 +127,89 @@ impl Item {
         Ok(quorumail_ical::parse(&self.content)?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::{contact, event};
+
+    #[test]
+    fn a_name_cannot_leave_its_collection() {
+        for name in ["", ".", "..", "a/b.ics", "../a.ics", "a\n.ics", "a\0", &"a".repeat(MAX_NAME_BYTES + 1)]
+        {
+            assert!(check_name(name).is_err(), "{name:?}");
+            // An empty name asks for a generated one.
+            assert_eq!(Item::new(Kind::Calendar, name, event("")).is_ok(), name.is_empty(), "{name:?}");
+        }
+        for name in ["a.ics", "..a", "ü @%~.vcf", &"a".repeat(MAX_NAME_BYTES)] {
+            assert_eq!(check_name(name), Ok(()), "{name:?}");
+        }
+    }
+
+    // RFC 4791 4.1, RFC 6352 5.1.
+    #[test]
+    fn only_one_whole_event_or_contact_of_the_right_kind_is_accepted() {
+        for (kind, content) in [
+            (Kind::Calendar, String::new()),
+            (Kind::Calendar, contact("UID:one\nFN:Ann")),
+            (Kind::Calendar, event("").replace("END:VCALENDAR", "")),
+            (Kind::Calendar, event("").replace("UID:one", "")),
+            (Kind::Calendar, event("END:VEVENT\nBEGIN:VEVENT\nUID:two\nDTSTART:20260106T100000Z")),
+            (Kind::Calendar, event("RRULE:FREQ=MINUTELY")),
+            (Kind::Contacts, event("")),
+            (Kind::Contacts, contact("FN:Ann") + &contact("FN:Ben")),
+        ] {
+            assert!(matches!(Item::new(kind, "a", content.clone()), Err(Error::Invalid(_))), "{content}");
+        }
+        let large = contact(&format!("NOTE:{}", "a".repeat(MAX_ITEM_BYTES)));
+        assert_eq!(Item::new(Kind::Contacts, "a", large).err(), Some(Error::TooLarge));
+    }
+
+    #[test]
+    fn a_contact_is_stored_whole_although_its_entry_lists_only_a_part() {
+        // The limit falls within a character.
+        let name = "€".repeat(MAX_LISTED_BYTES);
+        let content = contact(&format!("FN:{name}\r\nx-unknown:kept\n{}", "EMAIL:a@example.org\n".repeat(9)));
+        let Item { entry, content: stored } = Item::new(Kind::Contacts, "a.vcf", content.clone()).unwrap().0;
+        assert_eq!(stored, content);
+        assert_eq!((entry.size, entry.etag), (content.len(), fingerprint(&content)));
+        assert_eq!(entry.display_name, "€".repeat(MAX_LISTED_BYTES / 3));
+        assert_eq!(entry.emails.len(), MAX_LISTED_EMAILS);
+    }
+
+    #[test]
+    fn one_private_occurrence_makes_the_event_private() {
+        let second =
+            "RDATE:20260106T100000Z\nEND:VEVENT\nBEGIN:VEVENT\nUID:one\nRECURRENCE-ID:20260106T100000Z";
+        for (lines, is_private) in [
+            ("", false),
+            ("CLASS:PUBLIC", false),
+            ("CLASS:PRIVATE", true),
+            ("class:confidential", true),
+            (second, false),
+            (format!("{second}\nCLASS:PRIVATE").as_str(), true),
+        ] {
+            let (item, _) = Item::new(Kind::Calendar, "a.ics", event(lines)).unwrap();
+            assert_eq!(item.entry.is_private, is_private, "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_stored_entry_keeps_its_privacy_its_schedule_tag_and_all_its_parts() {
+        let json = r#"{"etag": "e", "size": 262145, "uid": "u", "isPrivate": true, "scheduleTag": "t"}"#;
+        let record = StoredRecord {
+            key: "state/dav/entry/calendars/work/a.ics".to_owned(),
+            value: json.into(),
+            version: 1,
+        };
+        let mut entry = Entry::read(&record, &keys::entry("calendars/work", "")).unwrap();
+        assert_eq!((entry.name.as_str(), entry.is_private, entry.revision()), ("a.ics", true, "t"));
+        let parts = ["dav/item/calendars/work/a.ics/00", "dav/item/calendars/work/a.ics/01"];
+        assert_eq!(entry.part_keys("calendars/work").collect::<Vec<_>>(), parts);
+        entry.size -= 1;
+        assert_eq!(entry.part_keys("calendars/work").collect::<Vec<_>>(), [parts[0]]);
+        // An empty entry in its place would be public.
+        let damaged = StoredRecord { value: "{".into(), ..record };
+        assert_eq!(Entry::read(&damaged, "").err(), Some(Error::Unavailable));
+    }
+}

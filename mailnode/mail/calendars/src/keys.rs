@@ -69,3 +69,19 @@ pub(crate) fn hash(text: &str) -> u128 {
     u128::from_str_radix(&quorumail_ical::fingerprint(text), 16)
         .expect("a fingerprint has 32 hexadecimal digits")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scan_of_a_collection_returns_its_changes_in_order_and_nothing_of_another() {
+        let changes = [0, 9, 10, 9_999, 10_000, 999_999_999_999].map(|number| log("calendars/work", number));
+        assert!(changes.is_sorted());
+        assert!(changes.iter().all(|key| key.starts_with(&log_prefix("calendars/work"))));
+        for other in ["calendars/work2", "contacts/work"] {
+            assert!(!log(other, 1).starts_with(&log_prefix("calendars/work")), "{other}");
+            assert!(!entry(other, "a").starts_with(&entry("calendars/work", "")), "{other}");
+        }
+    }
+}

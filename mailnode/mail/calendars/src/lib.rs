@@ -16,6 +16,8 @@ pub mod incoming;
 mod item;
 mod keys;
 pub mod outbox;
+#[cfg(test)]
+mod samples;
 mod scheduling;
 mod sharing;
 

@@ -138,3 +138,25 @@ impl Collection {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_role_has_exactly_its_documented_rights() {
+        // To read, add, change or delete, rename, and share or see private events.
+        let needed =
+            [Rights::READ, Rights::INSERT, Rights::DELETE_MESSAGES, Rights::CREATE, Rights::ADMINISTER];
+        for (role, allowed) in [
+            (Role::Reader, [true, false, false, false, false]),
+            (Role::Contributor, [true, true, false, false, false]),
+            (Role::Editor, [true, true, true, true, false]),
+            (Role::Manager, [true; 5]),
+        ] {
+            assert_eq!(needed.map(|right| role.rights().contains(right)), allowed, "{role:?}");
+            assert_eq!(Role::of(role.rights()), Some(role));
+            assert_eq!(Role::of(role.rights() - Rights::READ), None, "{role:?}");
+        }
+    }
+}
