@@ -103,3 +103,52 @@ pub(crate) async fn patch(call: &Call, path: &str, resource: &Resource) -> Resul
     };
     Ok(xml::multistatus(&xml::resource(path, &settings.iter().map(propstat).collect::<String>())))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Applies the `set` and `remove` elements of a request.
+    fn update(properties: &mut Properties, actions: &str) {
+        let body = xml::document("d:propertyupdate", actions);
+        let request = xml::parse(body.as_bytes()).unwrap().unwrap();
+        apply(properties, &settings(request.root_element()).unwrap());
+    }
+
+    fn action(name: &str, properties: &str) -> String {
+        xml::element(name, &xml::element("d:prop", properties))
+    }
+
+    // RFC 4918 9.2.
+    #[test]
+    fn properties_change_in_the_order_of_the_request_and_the_others_stay() {
+        let mut properties = Properties::default();
+        let first = "<d:displayname>Work</d:displayname><a:calendar-color>#FF0000</a:calendar-color>\
+            <c:schedule-calendar-transp><c:transparent/></c:schedule-calendar-transp>\
+            <one xmlns='urn:x'>1</one><two xmlns='urn:x'>2</two>";
+        update(&mut properties, &action("d:set", first));
+        let actions = [
+            action("d:remove", "<d:displayname/>"),
+            action("d:set", "<d:displayname>R&amp;D</d:displayname><one xmlns='urn:x'>3</one>"),
+            action("d:remove", "<one xmlns='urn:x'>4</one>"),
+        ];
+        update(&mut properties, &actions.concat());
+        assert_eq!((properties.name.as_str(), properties.color.as_str()), ("R&D", "#FF0000"));
+        assert!(properties.is_transparent);
+        assert_eq!(Vec::from_iter(properties.others), [("urn:x two".to_owned(), "2".to_owned())]);
+    }
+
+    // RFC 4791 5.2.3, 5.3.1.
+    #[test]
+    fn a_new_calendar_takes_its_component_types_but_no_property_that_the_server_computes() {
+        let mut properties = Properties::default();
+        let wanted = "<d:resourcetype><d:collection/></d:resourcetype><d:owner>ben</d:owner>\
+            <d:sync-token>1</d:sync-token><s:getctag>1</s:getctag>\
+            <c:supported-calendar-component-set><c:comp name='VTODO'/></c:supported-calendar-component-set>";
+        update(&mut properties, &action("d:set", wanted));
+        assert_eq!(properties.components, ["VTODO"]);
+        assert!(properties.others.is_empty(), "{:?}", properties.others);
+        // A later PROPPATCH is refused.
+        assert!(is_protected("c:supported-calendar-component-set"));
+    }
+}

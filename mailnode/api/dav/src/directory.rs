@@ -56,3 +56,38 @@ impl Directory {
         Item::new(Kind::Contacts, name, contact.to_string()).ok().map(|(item, _)| item)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Colleagues who all have this display name.
+    fn directory(count: usize, display_name: &str) -> Directory {
+        let contact = |number: usize| {
+            (format!("{number:04}.vcf"), (display_name.to_owned(), format!("user{number}@example.org")))
+        };
+        Directory(Arc::new((0..count).map(contact).collect()))
+    }
+
+    #[test]
+    fn the_pages_list_every_colleague_once_even_without_a_display_name() {
+        let all = directory(PAGE + 1, "");
+        let (first, more) = all.entries(None);
+        assert_eq!((first.len(), more), (PAGE, true));
+        let (second, more) = all.entries(Some(first[PAGE - 1].name.as_str()));
+        assert_eq!((second.len(), more), (1, false));
+        assert_eq!(second[0].emails, [format!("user{PAGE}@example.org")]);
+    }
+
+    #[test]
+    fn the_sync_token_and_the_etags_change_exactly_when_the_contacts_do() {
+        let tags = |all: Directory| (all.token(), all.item("0000.vcf").unwrap().entry.etag);
+        let (token, etag) = tags(directory(2, "Ann"));
+        for (count, name, is_same) in
+            [(2, "Ann", (true, true)), (1, "Ann", (false, true)), (2, "Ann Lee", (false, false))]
+        {
+            let (new_token, new_etag) = tags(directory(count, name));
+            assert_eq!((new_token == token, new_etag == etag), is_same, "{count} {name}");
+        }
+    }
+}

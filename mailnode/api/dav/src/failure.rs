@@ -67,3 +67,27 @@ impl IntoResponse for Failure {
         response
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // A client deletes its copy after 404, and starts over after `valid-sync-token` (RFC 6578 3.2).
+    #[test]
+    fn an_outage_is_never_reported_as_a_missing_item_or_a_stale_token() {
+        for (error, status, condition) in [
+            (Error::Unavailable, 503, ""),
+            (Error::NotFound, 404, ""),
+            (Error::StaleToken, 403, "<d:valid-sync-token/>"),
+            (Error::Forbidden("no"), 403, "<d:need-privileges/>"),
+            (Error::Modified, 412, ""),
+            (Error::Full("full"), 507, "<d:quota-not-exceeded/>"),
+        ] {
+            let failure = Failure::from(error);
+            assert_eq!(failure.condition, condition, "{failure:?}");
+            let response = failure.into_response();
+            assert_eq!(response.status().as_u16(), status);
+            assert_eq!(response.headers().contains_key(header::RETRY_AFTER), status == 503);
+        }
+    }
+}

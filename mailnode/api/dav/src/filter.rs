@@ -171,3 +171,146 @@ impl Filter {
         self.combine(range.chain(texts).chain(parameters))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::{http::StatusCode, response::IntoResponse as _};
+    use quorumail_calendars::Item;
+
+    use super::*;
+
+    const ONE_HOUR: &str = "DTSTART:20260105T100000Z\nDTEND:20260105T110000Z";
+
+    fn filter(body: &str, kind: Kind) -> Result<Filter, Failure> {
+        let document = xml::parse(body.as_bytes()).unwrap().unwrap();
+        Filter::parse(document.root_element(), kind)
+    }
+
+    /// Whether a query returns an item. Also checks that the entry alone never gives another result than the content.
+    fn finds(body: &str, kind: Kind, content: String, zone: &Zone) -> bool {
+        let (item, parsed) = Item::new(kind, "a", content).unwrap();
+        let query = filter(body, kind).unwrap();
+        let is_found = query.matches(&parsed, zone);
+        assert_ne!(
+            query.decide(&item.entry),
+            Some(!is_found),
+            "the entry contradicts the content for {body}"
+        );
+        is_found
+    }
+
+    fn calendar(component: &str, lines: &str) -> String {
+        format!("BEGIN:VCALENDAR\nBEGIN:{component}\nUID:one\n{lines}\nEND:{component}\nEND:VCALENDAR\n")
+    }
+
+    fn calendar_filter(component: &str, tests: &str) -> String {
+        let inner = format!("<comp-filter name='{component}'>{tests}</comp-filter>");
+        format!("<filter><comp-filter name='VCALENDAR'>{inner}</comp-filter></filter>")
+    }
+
+    fn is_in_range(lines: &str, range: &str, zone: &Zone) -> bool {
+        let body = calendar_filter("VEVENT", &format!("<time-range {range}/>"));
+        finds(&body, Kind::Calendar, calendar("VEVENT", lines), zone)
+    }
+
+    // RFC 4791 9.9.
+    #[test]
+    fn a_time_range_finds_exactly_the_events_with_an_occurrence_in_it() {
+        let weekly = format!("{ONE_HOUR}\nRRULE:FREQ=WEEKLY\nEXDATE:20260112T100000Z");
+        let twice = format!("{ONE_HOUR}\nRRULE:FREQ=WEEKLY;COUNT=2");
+        for (lines, range, expected) in [
+            (ONE_HOUR, "start='20260105T103000Z' end='20260105T104500Z'", true),
+            (ONE_HOUR, "start='20260105T105959Z'", true),
+            (ONE_HOUR, "start='20260105T110000Z'", false),
+            (ONE_HOUR, "end='20260105T100001Z'", true),
+            (ONE_HOUR, "end='20260105T100000Z'", false),
+            ("DTSTART:20260105T100000Z", "start='20260105T100000Z'", true),
+            (weekly.as_str(), "start='20260112T000000Z' end='20260119T000000Z'", false),
+            (weekly.as_str(), "start='20260119T000000Z' end='20260120T000000Z'", true),
+            (weekly.as_str(), "start='20300101T000000Z' end='20300108T000000Z'", true),
+            (twice.as_str(), "start='20260112T000000Z' end='20260113T000000Z'", true),
+            (twice.as_str(), "start='20260113T000000Z' end='20270101T000000Z'", false),
+        ] {
+            assert_eq!(is_in_range(lines, range, &Zone::UTC), expected, "{lines} {range}");
+        }
+    }
+
+    // RFC 4791 7.3.
+    #[test]
+    fn dates_and_floating_times_are_in_the_zone_of_the_query() {
+        let tokyo = Zone::named("Asia/Tokyo").unwrap();
+        for (lines, range) in [
+            ("DTSTART:20260105T100000\nDURATION:PT1H", "start='20260105T010000Z' end='20260105T020000Z'"),
+            ("DTSTART;VALUE=DATE:20260105", "start='20260104T150000Z' end='20260104T160000Z'"),
+        ] {
+            assert!(is_in_range(lines, range, &tokyo), "{lines}");
+            assert!(!is_in_range(lines, range, &Zone::UTC), "{lines}");
+        }
+    }
+
+    // RFC 4791 7.8.9, 9.9.
+    #[test]
+    fn a_query_for_pending_tasks_finds_those_without_dates_and_no_event() {
+        let tests = "<time-range start='20260101T000000Z' end='20260201T000000Z'/>\
+            <prop-filter name='COMPLETED'><is-not-defined/></prop-filter>\
+            <prop-filter name='STATUS'><text-match negate-condition='yes'>CANCELLED</text-match></prop-filter>";
+        let body = calendar_filter("VTODO", tests);
+        for (component, lines, expected) in [
+            ("VTODO", "STATUS:NEEDS-ACTION", true),
+            ("VTODO", "STATUS:NEEDS-ACTION\nDUE:20260105T100000Z", true),
+            ("VTODO", "STATUS:NEEDS-ACTION\nDUE:20260305T100000Z", false),
+            ("VTODO", "STATUS:CANCELLED", false),
+            ("VTODO", "STATUS:COMPLETED\nCOMPLETED:20260105T100000Z", false),
+            ("VEVENT", "STATUS:CONFIRMED\nDTSTART:20260105T100000Z", false),
+        ] {
+            assert_eq!(
+                finds(&body, Kind::Calendar, calendar(component, lines), &Zone::UTC),
+                expected,
+                "{lines}"
+            );
+        }
+    }
+
+    // RFC 6352 10.5.
+    #[test]
+    fn a_contact_is_found_by_any_test_unless_the_query_asks_for_all() {
+        let card = "BEGIN:VCARD\nVERSION:3.0\nFN:Ann Müller\nEMAIL:ann@example.org\n\
+            item1.EMAIL;TYPE=WORK:boss@work.test\nEND:VCARD\n";
+        let text = |name: &str, attributes: &str, text: &str| {
+            format!("<prop-filter name='{name}'><text-match {attributes}>{text}</text-match></prop-filter>")
+        };
+        let of_type = |text: &str| {
+            let parameter =
+                format!("<param-filter name='TYPE'><text-match>{text}</text-match></param-filter>");
+            format!("<prop-filter name='EMAIL'>{parameter}</prop-filter>")
+        };
+        for (attributes, tests, expected) in [
+            ("", String::new(), true),
+            ("", text("fn", "", "MÜLL"), true),
+            ("", text("FN", "collation='i;octet'", "ann"), false),
+            ("", text("FN", "match-type='equals'", "Ann"), false),
+            ("", text("FN", "match-type='starts-with'", "Ann"), true),
+            ("", text("FN", "match-type='ends-with'", "Ann"), false),
+            ("", text("EMAIL", "match-type='equals'", "boss@work.test"), true),
+            ("", of_type("work"), true),
+            ("", of_type("home"), false),
+            ("", text("FN", "", "Ann") + &text("EMAIL", "", "ben"), true),
+            ("test='allof'", text("FN", "", "Ann") + &text("EMAIL", "", "ben"), false),
+        ] {
+            let body = format!("<filter {attributes}>{tests}</filter>");
+            assert_eq!(finds(&body, Kind::Contacts, card.to_owned(), &Zone::UTC), expected, "{body}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_or_huge_filter_is_refused_instead_of_ignored() {
+        for (tests, status) in [
+            ("<time-range start='tomorrow'/>".to_owned(), StatusCode::BAD_REQUEST),
+            ("<time-range end='20260230T000000Z'/>".to_owned(), StatusCode::BAD_REQUEST),
+            ("<prop-filter name='UID'/>".repeat(MAX_TESTS), StatusCode::FORBIDDEN),
+        ] {
+            let failure = filter(&calendar_filter("VEVENT", &tests), Kind::Calendar).err().unwrap();
+            assert_eq!(failure.into_response().status(), status, "{tests:.40}");
+        }
+    }
+}

@@ -129,3 +129,42 @@ pub(crate) async fn move_to(call: &Call, collection: &Collection, name: &str) ->
     collection.move_item(name, Some(&entry.etag), container.writable()?, &new_name).await?;
     Ok(StatusCode::CREATED.into_response())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(etag: &str, schedule_tag: Option<&str>) -> Entry {
+        let mut entry = Entry::default();
+        (entry.etag, entry.schedule_tag) = (etag.to_owned(), schedule_tag.map(str::to_owned));
+        entry
+    }
+
+    // RFC 9110 13.1.1 and 13.1.2, RFC 6638 8.3.
+    #[test]
+    fn a_conditional_write_never_replaces_a_version_that_the_client_has_not_seen() {
+        let (meeting, plain) = (entry("e1", Some("s1")), entry("e1", None));
+        // If-Match, If-None-Match and If-Schedule-Tag-Match.
+        for (headers, stored, holds) in [
+            ([None, None, None], Some(&plain), true),
+            ([Some("\"e1\""), None, None], Some(&plain), true),
+            ([Some("\"e0\", \"e1\""), None, None], Some(&plain), true),
+            ([Some("\"e\""), None, None], Some(&plain), false),
+            ([Some(""), None, None], Some(&plain), false),
+            ([Some("\"e1\""), None, None], None, false),
+            ([Some("*"), None, None], Some(&plain), true),
+            ([Some("*"), None, None], None, false),
+            ([None, Some("*"), None], None, true),
+            ([None, Some("*"), None], Some(&plain), false),
+            ([None, Some("W/\"e1\""), None], Some(&plain), false),
+            ([None, None, Some("\"s1\"")], Some(&meeting), true),
+            ([None, None, Some("\"e1\"")], Some(&meeting), false),
+            ([None, None, Some("\"s1\"")], Some(&plain), false),
+            ([Some("\"e0\""), None, Some("\"s1\"")], Some(&meeting), false),
+        ] {
+            let [if_match, if_none_match, schedule_tag] = headers.map(|tags| tags.map(str::to_owned));
+            let result = Conditions { if_match, if_none_match, schedule_tag }.check(stored);
+            assert_eq!(result.err(), (!holds).then_some(Error::Modified), "{headers:?} {stored:?}");
+        }
+    }
+}

@@ -259,3 +259,44 @@ pub(crate) fn of_item(
         _ => return None,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // RFC 4918 9.1.
+    #[test]
+    fn a_missing_property_gets_404_only_if_the_request_names_it() {
+        let render = |request: &str| {
+            let document = xml::parse(request.as_bytes()).unwrap();
+            let wanted = Wanted::of(document.as_ref().map(|document| document.root_element())).unwrap();
+            wanted.render("/a", |name| (name == "d:getetag").then(|| "1".to_owned()))
+        };
+        let found = "<d:href>/a</d:href>\
+            <d:propstat><d:prop><d:getetag>1</d:getetag></d:prop><d:status>HTTP/1.1 200 OK</d:status></d:propstat>";
+        let missing =
+            "<d:propstat><d:prop><d:owner/></d:prop><d:status>HTTP/1.1 404 Not Found</d:status></d:propstat>";
+        for (request, rest) in [
+            ("", ""),
+            ("<propfind xmlns='DAV:'><allprop/></propfind>", ""),
+            ("<x:propfind xmlns:x='DAV:'><x:prop><x:owner/><x:getetag/></x:prop></x:propfind>", missing),
+        ] {
+            assert_eq!(render(request), format!("<d:response>{found}{rest}</d:response>"), "{request}");
+        }
+    }
+
+    // RFC 3744 5.4.
+    #[test]
+    fn a_client_is_not_offered_a_change_that_the_rights_forbid() {
+        let names = ["d:read", "d:bind", "d:write-content", "d:unbind", "d:all"];
+        for (granted, expected) in [
+            (Rights::READ, [true, false, false, false, false]),
+            (Rights::READ | Rights::WRITE | Rights::INSERT, [true, true, false, false, false]),
+            (Rights::ALL - Rights::ADMINISTER, [true, true, true, true, false]),
+            (Rights::ALL, [true; 5]),
+        ] {
+            let offered = privileges(granted);
+            assert_eq!(names.map(|name| offered.contains(&format!("<{name}/>"))), expected, "{granted}");
+        }
+    }
+}

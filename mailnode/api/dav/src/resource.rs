@@ -203,3 +203,39 @@ pub(crate) async fn members(
     }
     Ok(members.into_iter().map(|(id, member)| (format!("{path}{}/", encode(&id)), member)).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_and_a_url_name_the_same_resource_and_nothing_outside_the_root_does() {
+        for (href, expected) in [
+            ("/dav", Some("")),
+            ("/dav/calendars/ann@example.org/work/", Some("calendars|ann@example.org|work")),
+            (
+                "https://mail.example.org:8443/dav/calendars//ann%40example.org",
+                Some("calendars|ann@example.org"),
+            ),
+            ("/dav/a/https://b/dav/c", Some("a|https:|b|dav|c")),
+            ("/dav/a%2Fb/c+d", Some("a/b|c+d")),
+            ("/dav/a%2", None),
+            ("/dav/%FF", None),
+            ("/davx/calendars/", None),
+            ("/jmap/dav/calendars/", None),
+            ("https://dav/calendars/", None),
+            ("", None),
+        ] {
+            assert_eq!(segments(href).map(|all| all.join("|")).as_deref(), expected, "{href}");
+        }
+    }
+
+    #[test]
+    fn the_path_that_lists_an_item_leads_back_to_it() {
+        for name in ["a b.ics", "100%.ics", "%40.ics", "a?b#c.ics", "ü&<\".vcf", "ann@example.org~work"] {
+            let encoded = encode(name);
+            assert!(encoded.is_ascii() && !encoded.contains([' ', '?', '#', '&', '<', '"']), "{encoded}");
+            assert_eq!(segments(&format!("{ROOT}{encoded}")), Some(vec![name.to_owned()]));
+        }
+    }
+}
