@@ -253,4 +253,19 @@ mod tests {
             assert!(entry(name, disabled).is_disabled() && !entry(name, enabled).is_disabled(), "{name}");
         }
     }
+
+    #[test]
+    fn an_active_directory_user_has_a_stable_id_and_the_primary_proxy_address_first() {
+        let mut user = entry("objectGUID", "ab");
+        assert_eq!(user.id().unwrap(), "6162");
+        let bin_attrs = [("objectGUID".to_owned(), vec![vec![0xff, 0x01]])].into();
+        let binary = Entry::new(SearchEntry { dn: String::new(), attrs: HashMap::new(), bin_attrs });
+        assert_eq!(binary.id().unwrap(), "ff01");
+        assert!(entry("cn", "Ann").id().is_err());
+
+        let proxies = ["X500:/o=Example", "smtp:old@example.org", "SMTP:ann@example.org"];
+        user.values.insert("proxyaddresses".to_owned(), proxies.map(str::to_owned).into());
+        user.values.insert("mail".to_owned(), vec!["a@example.org".to_owned()]);
+        assert_eq!(user.addresses(), ["ann@example.org", "a@example.org", "old@example.org"]);
+    }
 }

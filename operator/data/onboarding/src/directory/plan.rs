@@ -418,3 +418,6 @@ fn new_name(address: &str, id: &str) -> String {
         .collect::<Vec<_>>()
         .join("-")
 }
+
+#[cfg(test)]
+mod tests;

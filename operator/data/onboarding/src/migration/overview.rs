@@ -136,3 +136,41 @@ impl Overview {
         self.mailboxes.iter().filter(|row| row.phase == phase).count()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mailbox_is_done_only_after_a_complete_last_pass_of_the_current_cutover() {
+        let synced = Progress { passes: 1, complete: true, ..Progress::default() };
+        let finished = Progress { finished_cutover: Some("1".to_owned()), ..synced.clone() };
+        let error = Some("the login failed".to_owned());
+        for (legacy, cutover, progress, phase) in [
+            (true, None, Progress::default(), Phase::Waiting),
+            (true, None, Progress { copied: 1, ..Progress::default() }, Phase::Copying),
+            (true, None, Progress { complete: false, ..synced.clone() }, Phase::Incomplete),
+            (true, None, Progress { error: error.clone(), ..synced.clone() }, Phase::Failed),
+            (false, None, synced.clone(), Phase::Synced),
+            (false, Some("1"), synced, Phase::Finishing),
+            (false, Some("1"), finished.clone(), Phase::Done),
+            (false, Some("1"), Progress { complete: false, ..finished.clone() }, Phase::Incomplete),
+            (false, Some("2"), finished.clone(), Phase::Finishing),
+            // The old account was closed after the cut-over.
+            (false, Some("1"), Progress { error, ..finished.clone() }, Phase::Done),
+            // New mail goes to the old system again.
+            (true, None, finished, Phase::Synced),
+        ] {
+            let assignment = Assignment {
+                address: "ann@example.org".to_owned(),
+                user: "ann".to_owned(),
+                resource: "ann".to_owned(),
+                legacy,
+                cutover: cutover.map(str::to_owned),
+                conflict: None,
+            };
+            let row = Row::new((assignment, progress));
+            assert_eq!(row.phase, phase, "{row:?}");
+        }
+    }
+}

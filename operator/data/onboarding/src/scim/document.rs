@@ -182,3 +182,49 @@ fn set(target: &mut Value, op: Op, value: &Value) {
         (_, target, _) => target.clone_from(value),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // RFC 7644 3.5.2.
+    #[test]
+    fn a_patch_changes_only_the_members_that_it_names() {
+        let members = |ids: &str| ids.split_whitespace().map(|id| json!({"value": id})).collect::<Value>();
+        for (op, path, value, expected) in [
+            ("add", "members", members("b c"), members("a b c")),
+            ("replace", "members", members("c"), members("c")),
+            ("remove", r#"members[value eq "a"]"#, Value::Null, members("b")),
+            ("remove", r#"members[value eq "c"]"#, Value::Null, members("a b")),
+            // Entra ID's form must not be read as the removal of all members.
+            ("Remove", "Members", members("a"), members("b")),
+            ("Remove", "members", members(""), members("a b")),
+            ("remove", "members", Value::Null, Value::Null),
+        ] {
+            let mut group = json!({"displayName": "Team", "members": members("a b")});
+            patch(&mut group, &json!({"op": op, "path": path, "value": value})).unwrap();
+            assert_eq!(group, json!({"displayName": "Team", "members": expected}), "{op} {path} {value}");
+        }
+    }
+
+    // RFC 7644 3.4.2.2. A client that finds the wrong user goes on to change that user.
+    #[test]
+    fn a_filter_finds_only_the_user_that_it_describes() {
+        let user = json!({
+            "userName": "Ann", "externalId": "17", "active": true,
+            "emails": [{"type": "work", "value": "ann@example.org"}, {"type": "home", "value": "ann@home.test"}],
+        });
+        for (filter, expected) in [
+            (r#"username eq "ann""#, true),
+            (r#"externalId eq "1""#, false),
+            (r#"title eq "null""#, false),
+            (r#"emails.value eq "ann@home.test""#, true),
+            (r#"emails[type eq "work"].value eq "ann@example.org""#, true),
+            (r#"emails[type eq "work"].value eq "ann@home.test""#, false),
+            (r#"userName eq "Ann" and active eq false"#, false),
+            (r#"userName eq "Ben" or not (title pr)"#, true),
+        ] {
+            assert_eq!(matches(&parse_filter(filter).unwrap(), &user), expected, "{filter}");
+        }
+    }
+}

@@ -219,3 +219,28 @@ fn normalized(kind: Kind, id: &str, mut object: Value, old: Option<&Value>) -> R
     (object["id"], object["schemas"]) = (json!(id), json!(schemas));
     Ok(object)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_user_has_no_password_and_stays_disabled_until_a_request_enables_it() {
+        let sent = json!({"userName": "ann", "id": "forged", "Password": "hunter2", "Active": "False"});
+        let disabled = normalized(Kind::User, "1", sent, None).unwrap();
+        assert!(!disabled.to_string().contains("hunter2"));
+        assert_eq!(disabled["id"], "1");
+        assert!(!user(&disabled).is_active);
+        // `None` is a refusal.
+        for (active, expected) in [
+            (Value::Null, Some(false)),
+            (json!(true), Some(true)),
+            (json!("True"), Some(true)),
+            (json!("no"), None),
+        ] {
+            let stored =
+                normalized(Kind::User, "1", json!({"userName": "ann", "active": active}), Some(&disabled));
+            assert_eq!(stored.ok().map(|stored| user(&stored).is_active), expected, "{active}");
+        }
+    }
+}
