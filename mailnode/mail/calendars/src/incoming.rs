@@ -38,7 +38,12 @@ pub(crate) type Apply = Arc<dyn Fn(Option<&Component>, &str, People<'_>) -> Opti
 
 /// A quick test for whether [`receive`] may have something to do.
 pub fn may_schedule(message: &[u8]) -> bool {
-    message.len() <= MAX_MESSAGE_BYTES && memchr::memmem::find(message, b"text/calendar").is_some()
+    // RFC 2045 5.1: media types are case-insensitive.
+    let is_calendar = |slash: usize| {
+        let name = message.get(slash.saturating_sub("text".len())..slash + "/calendar".len());
+        name.is_some_and(|name| name.eq_ignore_ascii_case(b"text/calendar"))
+    };
+    message.len() <= MAX_MESSAGE_BYTES && memchr::memchr_iter(b'/', message).any(is_calendar)
 }
 
 /// Reads a scheduling message about one event or task.
@@ -286,6 +291,14 @@ mod tests {
         ] {
             assert_eq!(method_found(&part), None, "{part}");
         }
+    }
+
+    #[test]
+    fn the_case_of_the_media_type_does_not_matter() {
+        let part = calendar_part("CANCEL").replace("text/calendar", "Text/CALENDAR");
+        assert!(may_schedule(part.as_bytes()));
+        assert_eq!(method_found(&part).as_deref(), Some("CANCEL"));
+        assert!(!may_schedule(b"/calendar text/calenda"));
     }
 
     #[test]
