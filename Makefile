@@ -56,11 +56,11 @@ down: ## Stops the local Kubernetes and everything it started
 # would starve the tests that measure time. The idle stages only compute, in the time that the steps spend waiting.
 test.prepare         := image-archive
 test.steps           := e2e-dev-short e2e-kubernetes-core,disaster-short+chaos-short,model-short unit-short
-test.idle            := lint sim-short
+test.idle            := lint check-programs sim-short
 
 kubernetes-1.prepare := image-archive semver-checks
 kubernetes-1.steps   := e2e-kubernetes-1+chaos,model-long
-kubernetes-1.idle    := check-programs api-check
+kubernetes-1.idle    := api-check
 
 kubernetes-2.prepare := image-archive
 kubernetes-2.steps   := e2e-kubernetes-2+disaster-long
@@ -70,7 +70,7 @@ long.prepare         := released-programs
 long.steps           := e2e-dev-long+e2e-upgrade
 
 local.steps          := e2e-dev-short e2e-dev-webmail unit-short unit-long
-local.idle           := lint
+local.idle           := lint check-programs
 
 # The parts of `make test-all`; .github/workflows/test-all.yml lists them too.
 PARTS := kubernetes-1 kubernetes-2 long local

@@ -14,7 +14,6 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-#[cfg(feature = "simulation")]
 pub(crate) use self::layout::reference;
 pub use self::query::{MovePage, MoveQuery, MoveReply};
 pub(crate) use self::{
