@@ -108,9 +108,9 @@ async fn a_mailbox_that_needs_approval_is_not_created_while_the_desk_is_out_of_s
 #[tokio::test]
 async fn a_reference_to_a_reused_address_is_reported_as_soon_as_the_new_holder_exists() {
     let mut cluster = running().await;
-    cluster.set("a", "{address: a@x.org, sendAs: [b@x.org]}");
+    cluster.set("a", "{address: a@x.org, permissions: {sendAs: [b@x.org]}}");
     cluster.settle().await;
-    cluster.state().reused_after_put = vec![reference("a@x.org", "spec.sendAs", "b@x.org")];
+    cluster.state().reused_after_put = vec![reference("a@x.org", "spec.permissions.sendAs", "b@x.org")];
     cluster.set("b", "{address: b@x.org}");
     cluster.settle().await;
     assert_eq!(cluster.reasons("a"), [reason::SYNCED, reason::ADDRESS_REUSED]);
