@@ -17,7 +17,7 @@ def application(*send_as: str) -> str:
 
 def test_a_mailbox_sends_signed_mail_as_another_address_only_while_it_is_allowed(tmp_path):
     resources = {"people.yaml": people(["alice"]), "app.yaml": application("billing@example.org")}
-    with Dev(tmp_path, resources) as dev:
+    with Dev(tmp_path, resources, nodes=3) as dev:
         def submit(message, sender=None):
             """The reply code for the message."""
             try:
