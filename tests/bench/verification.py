@@ -73,7 +73,6 @@ def measure(mib: int, length: int, with_load: bool) -> float:
         taken = show("  routine verification, s", statistics.median(routine(site) for _ in range(ROUNDS)))
         if with_load:
             forget_peaks(node["pid"] for node in site.nodes.values())
-            show_memory(site)
             show("  peak memory of the CLI in a full one, MiB", watched(sites.bucket, ["verify", "--full"], site))
             show_memory(site)
             show_latency(site)
