@@ -13,6 +13,8 @@ use tokio_util::sync::CancellationToken;
 const STRETCH: Duration = Duration::from_millis(1);
 /// The pause after it, as a multiple of the work.
 const BUSY_PAUSE_FACTOR: u32 = 9;
+/// How long a node counts as busy after a change. Most stretches see no change even when mail arrives steadily.
+const BUSY_FOR: Duration = Duration::from_millis(100);
 /// A step that took longer has waited for the disk or another replica.
 const MAX_WORK: Duration = Duration::from_millis(50);
 /// Bad bodies that are reported by id.
@@ -32,6 +34,8 @@ pub struct ReplicaReport {
 
 struct Pace {
     changes: Receiver<Change>,
+    /// When a change was last seen, or else when the work began.
+    changed_at: Instant,
     since: Instant,
     cancel: CancellationToken,
 }
@@ -42,7 +46,9 @@ impl Pace {
         let worked = self.since.elapsed();
         if worked >= STRETCH {
             if !self.changes.is_empty() {
-                self.changes = self.changes.resubscribe();
+                (self.changes, self.changed_at) = (self.changes.resubscribe(), Instant::now());
+            }
+            if self.changed_at.elapsed() < BUSY_FOR {
                 std::thread::sleep(worked.min(MAX_WORK) * BUSY_PAUSE_FACTOR);
             }
             self.since = Instant::now();
@@ -62,7 +68,8 @@ pub async fn examine(
     let (store, cancel) = (store.clone(), CancellationToken::new());
     let _guard = cancel.clone().drop_guard();
     let work = tokio::task::spawn_blocking(move || -> Result<_, StoreError> {
-        let mut pace = Pace { changes: store.subscribe(), since: Instant::now(), cancel };
+        let now = Instant::now();
+        let mut pace = Pace { changes: store.subscribe(), changed_at: now, since: now, cancel };
         let Some(digest) = capture.digest(&mut || pace.step())? else { return Ok(None) };
         drop(capture);
         let (mut report, mut next) =
