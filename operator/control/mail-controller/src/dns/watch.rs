@@ -82,7 +82,12 @@ async fn check(context: &Context, resolver: &TokioResolver, domain: Arc<MailDoma
     let mut policy = None;
     if all_present {
         let fetch = policy_problem(&context.dns, resolver, &domain, &records);
-        policy = tokio::time::timeout(POLICIES_TIMEOUT, fetch).await.unwrap_or_default();
+        policy = tokio::time::timeout(POLICIES_TIMEOUT, fetch).await.unwrap_or_else(|_| {
+            let seconds = POLICIES_TIMEOUT.as_secs();
+            Some(format!(
+                "the records are published, but the MTA-STS policies were not retrieved in {seconds} seconds"
+            ))
+        });
         all_present = policy.is_none();
     }
     let uid = domain.uid().unwrap_or_default();
