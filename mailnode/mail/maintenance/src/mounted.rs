@@ -74,6 +74,17 @@ impl Mounted {
         Box::pin(Arc::clone(&self.source).reader())
     }
 
+    /// Like [`Mounted::source`], but first checks whether another repository has replaced the open one.
+    pub fn checked_source(&self) -> Opening<'_> {
+        Box::pin(async move {
+            let opened = self.source.opened.lock().clone();
+            if let Some(open) = opened {
+                Arc::clone(&self.source).check_key(open.reader.repository().clone(), open.settings).await;
+            }
+            self.source().await
+        })
+    }
+
     /// The repository with this id. It does not matter whether the others are available.
     pub fn by_id<'a>(&'a self, id: &'a str) -> Opening<'a> {
         Box::pin(async move {
@@ -344,5 +355,9 @@ mod tests {
         std::fs::remove_dir_all(&source).unwrap();
         let replacement = Repository::create_or_open(config(2)).await.unwrap();
         wait_for(&|open| open.id() == replacement.id()).await;
+
+        std::fs::remove_dir_all(&source).unwrap();
+        let replacement = Repository::create_or_open(config(2)).await.unwrap();
+        assert_eq!(mounted.checked_source().await.unwrap().repository().id(), replacement.id());
     }
 }

@@ -102,10 +102,21 @@ impl Promotion<'_> {
             let round = self.round().await;
             backoff = if round.is_ok() { MIN_POLL_INTERVAL } else { (backoff * 2).min(MAX_POLL_INTERVAL) };
             let (pause, problem) = round.unwrap_or_else(|problem| (backoff, Some(problem)));
+            // The objects of a new repository cannot be decrypted with the keys of the one that it has replaced.
+            let is_damage = matches!(&problem, Some(Problem::Repository(error)) if error.is_damage());
+            if is_damage && self.forget_replaced_source().await {
+                continue;
+            }
             self.standby.report(problem.as_ref());
             // A timeout is the normal case.
             let _ = tokio::time::timeout(pause, self.standby.requested.notified()).await;
         }
+    }
+
+    /// Returns whether the location now holds another repository than the one that was followed.
+    async fn forget_replaced_source(&mut self) -> bool {
+        let Ok(current) = self.standby.mounted.checked_source().await else { return false };
+        self.source.take_if(|source| source.repository.id() != current.repository().id()).is_some()
     }
 
     async fn round(&mut self) -> Result<Pause, Problem> {
