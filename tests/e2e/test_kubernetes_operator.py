@@ -427,6 +427,7 @@ def test_of_two_operators_one_works_and_the_other_takes_over(service):  # noqa: 
     watcher.start()
     times = []
     try:
+        mail.wait_for(lambda: {holder(service)} in seen, within=60, what="a sample with the first leader")
         for turn in range(3):
             lost = holder(service)
             # Otherwise it is back within a second, and goes on by its own name.
