@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::OwnerReference};
 use kube::{
     Api, Resource as _, ResourceExt as _,
-    api::{ObjectMeta, Patch, PatchParams, PostParams},
+    api::{ListParams, ObjectMeta, Patch, PatchParams, PostParams},
 };
 use quorumail_core::{
     directory::DkimKey,
@@ -23,10 +23,18 @@ use quorumail_crds::{
 };
 use quorumail_reconcile::dns::look_up;
 
-use super::secrets::{Data, Secrets};
+use super::secrets::{CachedSecret, Data, Secrets};
 
 /// Attempts to write keys that conflict with another writer.
 const MAX_WRITE_ATTEMPTS: usize = 5;
+
+/// The label with a hash of the domain name, which may be too long for a label. It finds the keys of a domain after
+/// its MailDomain got another `metadata.name`.
+pub(super) const DOMAIN_LABEL: &str = "quorumail.io/dkim-domain";
+
+fn domain_hash(domain: &MailDomain) -> String {
+    blake3::hash(domain.spec.domain.to_lowercase().as_bytes()).to_hex()[..32].to_owned()
+}
 
 /// The owners of the Secret. It is deleted with its MailDomain only if the domain's mailboxes are.
 fn owners(domain: &MailDomain) -> Option<Vec<OwnerReference>> {
@@ -51,6 +59,7 @@ pub fn secret(domain: &MailDomain, text: String) -> Secret {
             labels: Some(BTreeMap::from([
                 ("app.kubernetes.io/managed-by".to_owned(), FIELD_MANAGER.to_owned()),
                 ("app.kubernetes.io/part-of".to_owned(), "quorumail".to_owned()),
+                (DOMAIN_LABEL.to_owned(), domain_hash(domain)),
             ])),
             owner_references: owners(domain),
             ..ObjectMeta::default()
@@ -72,6 +81,13 @@ impl Secrets {
         let read = match self.read(&key).await? {
             // The watch may lag behind a Secret that was just created, so ask the API server before generating keys.
             None => self.api(&key).get_opt(&key.1).await?.map(|secret| self.remember(&key, &secret)),
+            read => read,
+        };
+        let read = match read {
+            Some(read) if read.is_ours && read.dkim_domain != Some(domain_hash(domain)) => {
+                Some(self.label_with_domain(&key, domain).await?)
+            }
+            None => self.copy_keys_of_predecessor(&key, domain).await?,
             read => read,
         };
         let (version, keys) = match read {
@@ -99,6 +115,36 @@ impl Secrets {
             tracing::info!(domain = domain.spec.domain, selector = one.selector, "generated a DKIM key");
         }
         Ok(Ok(keys))
+    }
+
+    async fn label_with_domain(&self, key: &Key, domain: &MailDomain) -> Result<CachedSecret, kube::Error> {
+        let patch =
+            Patch::Merge(serde_json::json!({"metadata": {"labels": {DOMAIN_LABEL: domain_hash(domain)}}}));
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        Ok(self.remember(key, &self.api(key).patch(&key.1, &params, &patch).await?))
+    }
+
+    /// Gives a new MailDomain the keys that another one in the namespace has or had for the same domain: DNS has their
+    /// records. A MailDomain that has had keys gets none, because its Secret may have been deleted to replace them.
+    async fn copy_keys_of_predecessor(
+        &self,
+        key: &Key,
+        domain: &MailDomain,
+    ) -> Result<Option<CachedSecret>, kube::Error> {
+        let mut records = domain.status.iter().flat_map(|status| &status.dns_records);
+        if records.any(|record| record.name.contains("._domainkey.")) {
+            return Ok(None);
+        }
+        let params = ListParams::default().labels(&format!("{DOMAIN_LABEL}={}", domain_hash(domain)));
+        let found = self.api(key).list(&params).await?.items;
+        let newest = found.into_iter().max_by_key(|secret| secret.creation_timestamp());
+        let Some(Ok(keys)) = newest.map(|old| keys_of(&Data::new(old.data.unwrap_or_default()), key)) else {
+            return Ok(None);
+        };
+        let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+        let created = self.api(key).create(&params, &secret(domain, dkim::write(&keys))).await?;
+        tracing::info!(domain = domain.spec.domain, "signing with the DKIM keys of an earlier MailDomain");
+        Ok(Some(self.remember(key, &created)))
     }
 
     /// Makes a domain sign with the keys of a backup again, if DNS has their records and none of a newer key.

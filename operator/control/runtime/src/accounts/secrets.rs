@@ -31,7 +31,7 @@ use quorumail_crds::{
     condition::{Observed, find, kind, reason},
 };
 
-use super::retained;
+use super::{dkim_secrets::DOMAIN_LABEL, retained};
 use crate::{
     applied::{self, MANAGED_BY},
     status::refusal,
@@ -50,7 +50,9 @@ pub(super) struct CachedSecret {
     pub(super) version: String,
     pub(super) owner: Option<String>,
     /// Whether an operator created it, in this cluster or in the source of a backup.
-    is_ours: bool,
+    pub(super) is_ours: bool,
+    /// For DKIM keys, the hash of their domain.
+    pub(super) dkim_domain: Option<String>,
     /// The UID of the Mailbox that it was generated for. Releases before 0.4.0 recorded it only as the owner.
     mailbox: Option<String>,
     /// The `holder` of that Mailbox.
@@ -296,6 +298,7 @@ impl Secrets {
             version: secret.resource_version().unwrap_or_default(),
             owner: secret.owner_references().first().map(|o| o.uid.clone()),
             is_ours: is_ours(secret),
+            dkim_domain: secret.labels().get(DOMAIN_LABEL).cloned(),
             uid: secret.uid(),
             mailbox: secret.annotations().get(MAILBOX_ANNOTATION).cloned(),
             holder: secret.annotations().get(HOLDER_ANNOTATION).cloned(),
