@@ -110,7 +110,7 @@ impl Routing {
         let (smtp, tls) = (&config.smtp, system_tls());
         let domain_relay = |routed: &config::DomainRelay| {
             let username_file = routed.credentials_dir.as_ref().map(|directory| directory.join("username"));
-            let settings = routed.relay(username_file.as_deref().map(password).transpose()?);
+            let settings = routed.relay(username_file.as_deref().map(credential_at_start).transpose()?);
             let inner = SmtpTransport::new(&config.hostname, Arc::clone(&tls))
                 .with_implicit_tls(settings.uses_implicit_tls());
             let transport =
@@ -198,7 +198,7 @@ pub fn delivery_config(config: &config::Config) -> anyhow::Result<quorumail_deli
 fn relay(relay: &config::Relay) -> anyhow::Result<quorumail_delivery::Relay> {
     let credentials = match (&relay.username, &relay.password_file) {
         (Some(username), Some(file)) => {
-            Some(Credentials { username: username.clone(), password: password(file)? })
+            Some(Credentials { username: username.clone(), password: credential_at_start(file)? })
         }
         _ => None,
     };
@@ -210,6 +210,16 @@ fn relay(relay: &config::Relay) -> anyhow::Result<quorumail_delivery::Relay> {
         RelayTls::Opportunistic => Tls::Opportunistic,
     };
     Ok(quorumail_delivery::Relay { host: relay.host.clone(), port: relay.port, tls, credentials })
+}
+
+/// The volume of a deleted Secret is an empty directory. The node starts all the same: [`Outgoing`] reads the file for
+/// each connection, so mail for the relay waits in the queue until it is back.
+fn credential_at_start(file: &Path) -> anyhow::Result<String> {
+    if file.parent().is_some_and(Path::is_dir) && !file.exists() {
+        tracing::error!(file = %file.display(), "a credential of the relay is missing; mail for the relay is deferred");
+        return Ok(String::new());
+    }
+    password(file)
 }
 
 fn password(file: &Path) -> anyhow::Result<String> {
@@ -240,6 +250,13 @@ mod tests {
             self.0.lock().extend(credentials.map(|credentials| credentials.password.clone()));
             Ok(Vec::new())
         }
+    }
+
+    #[test]
+    fn an_empty_secret_volume_does_not_prevent_the_start_but_a_wrong_path_does() {
+        let volume = tempfile::tempdir().unwrap();
+        assert_eq!(credential_at_start(&volume.path().join("password")).unwrap(), "");
+        assert!(credential_at_start(&volume.path().join("mistyped/password")).is_err());
     }
 
     #[tokio::test]

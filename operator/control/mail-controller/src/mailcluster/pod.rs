@@ -313,11 +313,17 @@ fn volumes(cluster: &MailCluster) -> Vec<Volume> {
         secret("internal-tls", &names.internal_tls),
         secret("public-tls", &public_secret(cluster)),
     ];
-    volumes.extend(relay_secret(cluster).map(|name| secret("relay", name)));
+    // Without one of these, a restarted pod must still receive and serve mail.
+    let optional = |name: &str, secret_name: &str| {
+        let mut volume = secret(name, secret_name);
+        volume.secret.get_or_insert_default().optional = Some(true);
+        volume
+    };
+    volumes.extend(relay_secret(cluster).map(|name| optional("relay", name)));
     let relays = cluster.spec.smtp.relay_secrets();
-    volumes.extend(relays.map(|(index, name)| secret(&format!("relay-{index}"), name)));
-    volumes.extend(rspamd_password(cluster).map(|password| secret("rspamd", &password.name)));
-    volumes.extend(SsoSecret::all(cluster).map(|sso| secret(sso.volume, sso.name)));
+    volumes.extend(relays.map(|(index, name)| optional(&format!("relay-{index}"), name)));
+    volumes.extend(rspamd_password(cluster).map(|password| optional("rspamd", &password.name)));
+    volumes.extend(SsoSecret::all(cluster).map(|sso| optional(sso.volume, sso.name)));
     volumes
 }
 
