@@ -180,8 +180,24 @@ pub async fn of_missing(client: &Client, set: &StatefulSet, pods: &[Pod]) -> BTr
         return BTreeMap::new();
     }
     let events = events(client, set).await;
-    let cause = |name: &str| not_created(&events, &format!("Pod {name} "));
-    missing.into_iter().filter_map(|name| cause(&name).map(|cause| (name, cause))).collect()
+    let mut causes = BTreeMap::new();
+    for name in missing {
+        let cause = taken(client, set, &name).await.or_else(|| not_created(&events, &format!("Pod {name} ")));
+        causes.extend(cause.map(|cause| (name, cause)));
+    }
+    causes
+}
+
+/// The cause if a foreign pod has the name. The StatefulSet controller records no event for that.
+async fn taken(client: &Client, set: &StatefulSet, name: &str) -> Option<String> {
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &set.namespace()?);
+    let named = ListParams::default().fields(&format!("metadata.name={name}"));
+    let pod = pods.list_metadata(&named).await.ok()?.items.pop()?;
+    let mut selector = set.spec.as_ref()?.selector.match_labels.iter().flatten();
+    selector.any(|(label, value)| pod.labels().get(label) != Some(value)).then(|| {
+        "a pod of this name already exists and was not created by the operator; delete it, or use another name"
+            .to_owned()
+    })
 }
 
 /// Why a pod of a Deployment is missing or not ready.
