@@ -20,13 +20,17 @@ pub fn policies_of(stores: &Stores, cluster: &MailCluster) -> Vec<Arc<BackupPoli
     policies
 }
 
-/// The name of a running backup, restore or rehearsal that needs the cluster's mailnodes.
+/// The name of a requested backup, or of a running restore or rehearsal, that needs the cluster's mailnodes. Each of
+/// them has a deadline.
 pub fn running_work(stores: &Stores, cluster: &MailCluster) -> Option<String> {
     let policies: Vec<String> = policies_of(stores, cluster).iter().map(|policy| policy.name_any()).collect();
     let backups = stores.backups.state().into_iter().filter(|backup| {
         backup.metadata.namespace == cluster.metadata.namespace
             && policies.contains(&backup.spec.policy_ref.name)
-            && backup.status.as_ref().is_some_and(|status| status.phase == Phase::Running)
+            && match backup.status.as_ref().map(|status| status.phase).unwrap_or_default() {
+                Phase::Pending => !is_paused(&**backup) && backup.metadata.deletion_timestamp.is_none(),
+                phase => phase == Phase::Running,
+            }
     });
     let restores = stores.restores.state().into_iter().filter(|restore| {
         restore.status.as_ref().is_some_and(|status| status.phase == Phase::Running)

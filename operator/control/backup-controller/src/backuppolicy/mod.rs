@@ -5,6 +5,7 @@
 //! backup starts while another is running.
 
 pub mod archiving;
+pub(crate) mod new_cluster;
 pub mod rehearsal;
 pub(crate) mod rehearsal_job;
 pub mod retention;

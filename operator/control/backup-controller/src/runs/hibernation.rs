@@ -1,4 +1,5 @@
-//! Backups of a MailCluster with `spec.hibernate`: running work finishes, and nothing new starts.
+//! Backups of a MailCluster with `spec.hibernate`: running work and existing MailBackups finish, and nothing else
+//! starts.
 
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ pub(super) fn explain(status: &mut BackupPolicyStatus) {
     }
 }
 
-/// Refuses to start a run. One that an operator restart interrupted may resume, because hibernation waits for it.
+/// Refuses to start a restore. One that an operator restart interrupted may resume, because hibernation waits for it.
 pub(super) fn admit(cluster: &MailCluster, phase: Phase) -> Result<(), Failure> {
     if phase == Phase::Running || !is_requested(cluster) {
         return Ok(());

@@ -187,6 +187,10 @@ impl Supervisor {
             Some(observed) => merge(&old.conditions, &[observed], policy.metadata.generation, now),
             None => Vec::from_iter(find(&old.conditions, kind::COPIES_VERIFIED).cloned()),
         });
+        let cluster = self.context.stores.cluster_for(policy).ok();
+        if let Some(cluster) = cluster.and_then(|cluster| self.extended_cluster(&cluster)) {
+            backuppolicy::new_cluster::withdraw_results(&mut status, policy, &cluster, now);
+        }
         let api: Api<MailBackup> =
             Api::namespaced(self.context.client.clone(), &policy.namespace().unwrap_or_default());
         if let Some(backup) = &create {
@@ -328,7 +332,6 @@ impl Supervisor {
             return Err(problem);
         }
         let cluster = self.ready_cluster(policy)?;
-        hibernation::admit(&cluster, phase(backup))?;
         self.has_room(Kind::Backup, MAX_BACKUPS, &cluster)?;
         self.no_retention_for(&bucket_of(policy)?, policy.spec.deadline.duration())?;
         Ok((policy.clone(), cluster))

@@ -116,6 +116,12 @@ impl Supervisor {
         self.context.stores.extended_policies.get(&reference)
     }
 
+    /// The cluster with its additional fields.
+    pub(super) fn extended_cluster(&self, cluster: &MailCluster) -> Option<Arc<Extended<MailCluster>>> {
+        let reference = ObjectRef::new(&cluster.name_any()).within(&cluster.namespace().unwrap_or_default());
+        self.context.stores.extended_clusters.get(&reference)
+    }
+
     /// The additional fields for the status of a policy. They keep their values until the results have been read.
     pub(super) fn status_extension(&self, policy: &BackupPolicy) -> BackupPolicyStatusExtension {
         let mut extension = self.extended(policy).map(|all| all.status_extension.clone()).unwrap_or_default();
@@ -173,8 +179,7 @@ impl Supervisor {
 
     /// Whether the cluster has yet to rise to the level that verifications need, such as with `keepRollback`.
     fn waits_for_level(&self, cluster: &MailCluster) -> bool {
-        let reference = ObjectRef::new(&cluster.name_any()).within(&cluster.namespace().unwrap_or_default());
-        let extended = self.context.stores.extended_clusters.get(&reference);
+        let extended = self.extended_cluster(cluster);
         let rollback = extended.as_ref().and_then(|extended| extended.status_extension.rollback.as_ref());
         rollback.is_some_and(|rollback| {
             rollback.format_level < VERIFICATION_LEVEL && rollback.pending_format_level.is_some()
