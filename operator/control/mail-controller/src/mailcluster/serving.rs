@@ -43,7 +43,7 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the result of a dialogue is reused. Updates reconcile every second.
 const DIALOGUE_INTERVAL: Duration = Duration::from_secs(25);
 /// The same if the operator reaches no pod, which takes two timeouts to find out.
-const BLOCKED_INTERVAL: Duration = Duration::from_secs(300);
+const BLOCKED_INTERVAL: Duration = Duration::from_secs(120);
 /// The most bytes that are read in one dialogue.
 const MAX_REPLY_BYTES: u64 = 16 << 10;
 
@@ -52,24 +52,26 @@ const MAX_REPLY_BYTES: u64 = 16 << 10;
 enum Verdict {
     /// It does, with the evidence.
     Serves(String),
+    /// The operator cannot tell, because it does not reach the address.
+    Unchecked(String),
     /// It does not, with the cause.
     Fails(String),
 }
 
-/// The evidence of the last dialogue, by the UID of the MailCluster, and until when it is reused.
+/// The verdict of the last dialogue, by the UID of the MailCluster, and until when it is reused.
 #[derive(Debug, Default)]
-pub(super) struct Dialogues(Mutex<HashMap<String, (Instant, String)>>);
+pub(super) struct Dialogues(Mutex<HashMap<String, (Instant, Verdict)>>);
 
 impl Dialogues {
-    fn recent(&self, uid: &str) -> Option<String> {
+    fn recent(&self, uid: &str) -> Option<Verdict> {
         let (mut all, now) = (self.0.lock(), Instant::now());
         all.retain(|_, (until, _)| *until > now);
-        all.get(uid).map(|(_, evidence)| evidence.clone())
+        all.get(uid).map(|(_, verdict)| verdict.clone())
     }
 
-    fn keep(&self, uid: String, evidence: String, interval: Duration) -> Verdict {
-        self.0.lock().insert(uid, (Instant::now() + interval, evidence.clone()));
-        Verdict::Serves(evidence)
+    fn keep(&self, uid: String, verdict: Verdict, interval: Duration) -> Verdict {
+        self.0.lock().insert(uid, (Instant::now() + interval, verdict.clone()));
+        verdict
     }
 }
 
@@ -102,7 +104,7 @@ pub(super) async fn confirm(
             Verdict::Fails(format!("Service {name} has no mailnode as a ready endpoint{}", unready(seen)))
         }
         _ if context.settings.no_probes => Verdict::Serves(format!("Service {name} has ready endpoints")),
-        Some(evidence) => Verdict::Serves(evidence),
+        Some(verdict) => verdict,
         None => converse(cluster, context, &addresses, dialogues).await,
     };
     amend(status, cluster, verdict, Timestamp::now());
@@ -113,6 +115,18 @@ fn amend(status: &mut MailClusterStatus, cluster: &MailCluster, verdict: Verdict
     let mut editor = StatusEditor { status, cluster, now };
     match verdict {
         Verdict::Serves(evidence) => editor.append(kind::READY, &evidence),
+        Verdict::Unchecked(address) => {
+            let text =
+                format!("the Service has ready endpoints, but the operator cannot check SMTP at {address}");
+            editor.append(kind::READY, &text);
+            if find(&editor.status.conditions, kind::DEGRADED).is_some_and(|found| found.status == "False") {
+                let text = format!(
+                    "{text}, so clients may be kept out too; let NetworkPolicies and service meshes admit the \
+                     operator to that port"
+                );
+                editor.set(kind::DEGRADED, None, reason::SERVICE_NOT_READY, &text);
+            }
+        }
         // Without Stalled: every new cluster passes through this state.
         Verdict::Fails(cause) => editor.set(kind::READY, Some(false), reason::SERVICE_NOT_READY, &cause),
     }
@@ -165,12 +179,15 @@ async fn converse(
     };
     let service = format!("{}:{}", client_host(cluster, public), public.number());
     let uid = cluster.uid().unwrap_or_default();
-    let unchecked =
-        format!("the Service has ready endpoints, but the operator cannot check SMTP at {service}");
+    let unchecked = Verdict::Unchecked(service.clone());
     let mut attempt = 0;
     loop {
         let Err(error) = dialogue(service.clone()).await else {
-            return dialogues.keep(uid, format!("{service} answers SMTP"), DIALOGUE_INTERVAL);
+            return dialogues.keep(
+                uid,
+                Verdict::Serves(format!("{service} answers SMTP")),
+                DIALOGUE_INTERVAL,
+            );
         };
         let mut direct = Vec::new();
         for address in addresses {
@@ -253,6 +270,18 @@ mod tests {
             serde_yaml::from_str("[{metadata: {name: mc-0}}, {metadata: {name: mc-1}}]").unwrap();
         assert_eq!(ready_endpoints(&slices, &pods), [IpAddr::from([10, 0, 0, 1])]);
         assert!(ready_endpoints(&slices, &pods[1..]).is_empty());
+    }
+
+    #[test]
+    fn a_service_that_cannot_be_checked_is_not_called_healthy() {
+        let cluster: MailCluster = serde_yaml::from_str("{metadata: {name: mc}, spec: {}}").unwrap();
+        let (mut status, now) = (MailClusterStatus::default(), Timestamp::now());
+        let mut editor = StatusEditor { status: &mut status, cluster: &cluster, now };
+        editor.set(kind::READY, Some(true), reason::QUORUM, "");
+        editor.set(kind::DEGRADED, Some(false), reason::ALL_HEALTHY, "");
+        amend(&mut status, &cluster, Verdict::Unchecked("mc:25".to_owned()), now);
+        assert!(is_ready(&status));
+        assert_eq!(find(&status.conditions, kind::DEGRADED).unwrap().status, "Unknown");
     }
 
     #[tokio::test]
