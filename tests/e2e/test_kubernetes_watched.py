@@ -543,9 +543,11 @@ def test_names_of_any_script_and_any_length_are_served(desk):
 
 
 def upgrades():
-    """Every `helm upgrade` that the documentation has people type."""
+    """Every `helm upgrade` that the documentation has people type, except that of a published chart: test_publish.py
+    pulls that from a registry on loopback."""
     pages = "".join(page.read_text() for page in sorted((kubernetes.ROOT / "docs").rglob("*.md")))
-    return re.findall(r"(?m)^ +(helm upgrade (?:.*\\\n)*.*)$", pages)
+    commands = re.findall(r"(?m)^ +(helm upgrade (?:.*\\\n)*.*)$", pages)
+    return [command for command in commands if "oci://" not in command]
 
 
 def test_the_types_of_prometheus_operator_take_what_the_chart_renders_and_helm_what_the_guides_say(cluster):
