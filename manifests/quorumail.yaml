@@ -9935,9 +9935,10 @@ rules:
     resources: [deployments]
     verbs: [get, create, patch, delete]
   # Claims are created and expanded. One is deleted only with storage.deletionPolicy Delete, after its node was removed.
+  # They are listed to find the volumes of a deleted MailCluster.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, create, patch, delete]
+    verbs: [get, list, create, patch, delete]
   # Mailbox passwords, certificates, DKIM keys and generated credentials. Read by name, also for backups with
   # spec.includeSecrets.
   - apiGroups: [""]

@@ -113,6 +113,24 @@ def test_a_pruned_mailbox_keeps_its_password_and_a_new_holder_does_not_get_it(se
     assert not opens(served, "ann", password)
 
 
+def test_a_maildomain_with_another_object_name_keeps_its_dkim_keys(served):
+    def keys(name):
+        served.apply(resource("MailDomain", name, {"domain": "renamed.example"}, NAMESPACE))
+        served.wait("Ready", f"maildomain/{name}", namespace=NAMESPACE, within=90)
+        return get(served, "secret", f"{name}-dkim")["data"]
+
+    before = keys("before")
+    kubectl(served, "delete", "maildomain/before", "--wait=false")
+    assert keys("after") == before
+    kubectl(served, "delete", "secret", "after-dkim")
+    mail.wait_for(lambda: get(served, "secret", "after-dkim")["data"] != before, within=60, every=1, what="new keys")
+
+
+def test_a_certificate_that_the_spec_names_is_no_longer_the_operators(served):
+    kubectl(served, "patch", "mailcluster/mail", "--type=merge", "-p", json.dumps({"spec": {"tls": {"secretName": "mail-tls"}}}))
+    mail.wait_for(lambda: not get(served, "secret", "mail-tls")["metadata"].get("ownerReferences"), every=0.5, what="no owner")
+
+
 def test_accounts_stay_with_their_cluster_beside_a_second_one(served):
     leaver = create(served, "leaver")
     served.apply(secret("bob", NAMESPACE, password="the first password"))
@@ -135,3 +153,24 @@ def test_accounts_stay_with_their_cluster_beside_a_second_one(served):
     create(served, "joiner")
     served.apply(resource("MailDomain", "unclear", {"domain": "unclear.example"}, NAMESPACE))
     reports(served, "maildomain", "unclear", "ClusterNotFound", "several MailClusters")
+
+
+def test_a_mailcluster_with_another_name_does_not_get_the_accounts(served):
+    password = create(served, "stayer")
+    kubectl(served, "delete", "mailcluster/another", "maildomain/unclear", "--timeout=60s")
+    kept = {**SPEC, "storage": {"size": "1Gi", "deletionPolicy": "Retain"}}
+    served.apply(resource("MailCluster", "mail", kept, NAMESPACE))
+    mail.wait_for(lambda: not get(served, "pvc", "data-mail-0")["metadata"].get("ownerReferences"), what="a kept claim")
+    kubectl(served, "delete", "mailcluster/mail", "--cascade=foreground", "--timeout=90s")
+
+    # A foreign pod keeps its mailnode from starting.
+    pod = {"schedulerName": "none", "containers": [{"name": "postfix", "image": "postfix"}]}
+    served.apply(manifest("v1", "Pod", "renamed-0", pod))
+    served.apply(resource("MailCluster", "renamed", SPEC, NAMESPACE))
+    reports(served, "mailbox", "stayer", "ClusterNotFound", "belong to MailCluster mail")
+    reports(served, "mailcluster", "renamed", "MailnodesNotReachable", "was not created by the operator")
+
+    served.apply(resource("MailCluster", "mail", kept, NAMESPACE))
+    kubectl(served, "delete", "mailcluster/renamed")
+    served.wait("Ready", "mailcluster/mail", "mailbox/stayer", namespace=NAMESPACE, within=180)
+    assert opens(served, "stayer", password)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import mail
-from backups import resource
+from backups import resource, secret
 from dev import BIN
 from gitops import kstatus
 from test_kubernetes_standby import Site
@@ -106,3 +106,36 @@ def test_hibernation_keeps_the_mail_and_a_quota_that_prevents_waking_is_named(cl
     site.kubectl("delete", "quota", "limits")
     cluster.wait("Ready", "mailcluster/mail", "mailbackup/after-waking", namespace=NAMESPACE)
     assert (inbox(site), kept(), uid_of_mail()) == before
+
+
+def test_a_requested_backup_precedes_hibernation_and_waking_does_not_keep_a_refused_template(cluster, site):
+    before = inbox(site)
+    cluster.apply(resource("MailBackup", "the-last", {"policyRef": {"name": "nightly"}}, NAMESPACE))
+    site.patch(hibernate=True)
+    site.reaches("Ready", "Hibernated")
+    assert get(site, "mailbackup", "the-last")["status"]["phase"] == "Succeeded"
+
+    site.patch(hibernate=False, podTemplate={"priorityClassName": "absent"}, update={"progressDeadline": "30s"})
+    assert "absent" in site.reaches("Degraded", "UpdateFailed")
+    site.reaches("Ready", "Quorum")
+    assert inbox(site) == before
+
+    site.patch(hibernate=True)
+    site.reaches("Ready", "Hibernated")
+    site.patch(hibernate=False)
+    template = eventually(lambda: (spec := get(site, "statefulset", "mail")["spec"])["replicas"] and spec["template"], "a pod")
+    assert "priorityClassName" not in template["spec"]
+    site.patch(podTemplate=None, update=None)
+    site.reaches("Ready", "Quorum")
+
+
+def test_a_mailnode_restarts_without_the_secret_of_its_relay(cluster, site):
+    def pod() -> Object:
+        return get(site, "pod", "mail-0")
+
+    cluster.apply(secret("relay", NAMESPACE, username="mail", password="the relay's password"))
+    site.patch(smtp={"relay": {"host": "relay.example.test", "secretRef": {"name": "relay"}}})
+    eventually(lambda: any(volume["name"] == "relay" for volume in pod()["spec"]["volumes"]), "a pod with the relay")
+    site.kubectl("delete", "secret/relay")
+    site.kubectl("delete", "pod/mail-0")
+    assert eventually(lambda: inbox(site), "IMAP")

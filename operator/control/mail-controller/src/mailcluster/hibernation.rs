@@ -67,6 +67,16 @@ pub(super) async fn stop_mailnodes(
     Ok(is_decided)
 }
 
+/// Any change of the spec retries an update that was rolled back. Hibernating and waking are no corrections, and do not.
+pub(super) fn keep_failed_update(extended: &Extended<MailCluster>, rollout: &mut Rollout) {
+    let replicas = rollout.existing.as_ref().and_then(|set| set.spec.as_ref()?.replicas);
+    if let Some(failed) = &mut rollout.notes.failed
+        && (extended.spec_extension.hibernate || replicas == Some(0))
+    {
+        failed.generation = extended.resource.metadata.generation.unwrap_or_default();
+    }
+}
+
 /// Changes the desired StatefulSet to that of a stopped cluster. The time until it wakes counts against no deadline.
 pub(super) fn without_pods(set: &mut StatefulSet, notes: &mut Notes) {
     set.spec.get_or_insert_default().replicas = Some(0);

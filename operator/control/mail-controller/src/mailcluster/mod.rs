@@ -1,6 +1,7 @@
 //! The MailCluster controller: reads, decides, applies, reports.
 
 pub mod anti_affinity;
+mod apply;
 pub mod certificates;
 mod claims;
 mod conflicts;
@@ -13,11 +14,13 @@ pub(crate) mod identity;
 pub mod issuance;
 pub mod network;
 pub mod objects;
+mod observe;
 mod pacing;
 mod paused;
 pub mod pod;
 mod pod_causes;
 mod pod_template;
+mod predecessor;
 pub mod repositories;
 pub mod rollout;
 mod sealing_key;
@@ -44,8 +47,7 @@ use k8s_openapi::api::{
     policy::v1::PodDisruptionBudget,
 };
 use kube::{
-    Api, ResourceExt as _,
-    api::{DeleteParams, ListParams, PostParams, Preconditions},
+    ResourceExt as _,
     core::DeserializeGuard,
     runtime::{
         Controller,
@@ -56,30 +58,28 @@ use kube::{
 };
 use quorumail_client::pki::PkiError;
 use quorumail_core::{
-    content_filters_config::rspamd_password,
     level_hold::{self, LevelHold},
-    mailnode_config::MailnodeConfig,
-    names::{CLUSTER_LABEL, FIELD_MANAGER, Names, key, mailnodes, public_secret},
-    scaling::Shape,
-    secret_keys,
-    sso_config::SsoSecret,
+    names::{CLUSTER_LABEL, key, mailnodes},
 };
 use quorumail_crds::{
     MailCluster,
-    condition::{Observed, find, kind, reason},
+    condition::{Observed, kind, reason},
     extension::Extended,
     is_paused,
     mailcluster::extension::MailClusterStatusExtension,
 };
-use quorumail_proto::admin::{ClusterStatus, StandbyPhase};
-use serde::Serialize;
+use quorumail_proto::admin::StandbyPhase;
 
 pub use self::standby::has_finished;
 use self::{
-    certificates::Stored,
+    apply::{
+        apply, apply_certificates, apply_one, guard, release_certificate, remove, remove_certificate,
+        tell_nodes,
+    },
     claims::ObservedClaims,
     disruption::Drains,
-    objects::{CONFIG_FILE, Objects, Surroundings},
+    objects::{CONFIG_FILE, Surroundings},
+    observe::{ask, config_map, kept_nodes, newest, pods, references, stored},
     rollout::Rollout,
     serving::Dialogues,
     standby::ObservedStandby,
@@ -88,10 +88,9 @@ use self::{
     volumes::{Before, Volumes},
 };
 use crate::runtime::{
-    clients::Connection,
     context::Context,
     namespaces,
-    status::{Ours, refused, write_extended},
+    status::{refused, write_extended},
     stores::{WatchBackoff, api},
     user_ids,
 };
@@ -286,6 +285,7 @@ async fn step(
     let (shape, zones) =
         zones::told((known, &known_zones), next, found, told_status.filter(|_| !standby.is_unfinished));
     let mut rollout = Rollout::read(cluster, context).await?;
+    hibernation::keep_failed_update(extended, &mut rollout);
     if let Some(client) = client.as_deref().filter(|_| rollout.is_founded(cluster)) {
         standby.ask(cluster, client, shape.running, told.is_ok()).await;
     }
@@ -296,6 +296,9 @@ async fn step(
         rollout.notes.resumed = Some(promoted.as_second());
     }
     let claims = ObservedClaims::read(cluster, context, shape.running).await?;
+    if !rollout.is_founded(cluster) && claims.used.is_empty() {
+        predecessor::record(cluster, context).await?;
+    }
     // Until a standby has finished, an empty node must still be able to load the source.
     let reported = told_status.filter(|_| rollout.is_founded(cluster) && !standby.is_unfinished);
     let sources = identity::Sources {
@@ -365,6 +368,7 @@ async fn step(
             let secrets = sealing_key::add_to(&objects.secrets, cluster, context, &stored).await?;
             apply_certificates(context, &secrets, &stored).await?;
         }
+        release_certificate(cluster, context).await?;
         if is_blocked {
             return Ok::<_, Error>(());
         }
@@ -476,275 +480,6 @@ async fn step(
         || matches!(seen.step, Some(Step::Wait { .. }))
         || surroundings.drains != Drains::One;
     Ok(Action::requeue(under_way.unwrap_or(if ready && !waits { POLL } else { POLL_UNREADY })))
-}
-
-async fn stored(cluster: &MailCluster, context: &Context) -> Result<Stored, Error> {
-    let names = Names::new(&cluster.name_any());
-    let secrets: Api<Secret> =
-        Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
-    let get = async |name: &str| secrets.get_opt(name).await.map_err(failed("read Secret", name));
-    Ok(Stored {
-        authority: get(&names.authority).await?,
-        node: get(&names.internal_tls).await?,
-        operator: get(&names.operator_tls).await?,
-        public: match cluster.spec.tls.secret_name {
-            Some(_) => None,
-            None => get(&names.public_tls).await?,
-        },
-    })
-}
-
-/// Checks what the CRD's rules cannot, and the Secrets that the spec refers to. Returns the relay's user name, and any
-/// problem.
-async fn references(
-    cluster: &MailCluster,
-    context: &Context,
-) -> Result<(Option<String>, Option<Observed>), Error> {
-    let secrets: Api<Secret> =
-        Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
-    let relay = cluster.spec.smtp.relay.as_ref().and_then(|r| r.secret_ref.as_ref()).map(|s| s.name.as_str());
-    let rspamd = rspamd_password(cluster);
-    let wanted = [
-        ("spec.tls.secretName", cluster.spec.tls.secret_name.as_deref(), vec!["tls.crt", "tls.key"]),
-        ("spec.smtp.relay.secretRef", relay, vec!["username", "password"]),
-        (
-            "spec.filters.rspamd.passwordSecretRef",
-            rspamd.map(|secret| secret.name.as_str()),
-            rspamd.iter().map(|secret| secret.key.as_str()).collect(),
-        ),
-    ];
-    if let Some(problem) = objects::invalid_retry(cluster) {
-        return Ok((None, Some(problem)));
-    }
-    let mut username = None;
-    let relays = cluster.spec.smtp.relay_secrets();
-    let relays =
-        relays.map(|(_, name)| ("spec.smtp.relays[].secretRef", Some(name), vec!["username", "password"]));
-    let sso = SsoSecret::all(cluster).map(|sso| (sso.field, Some(sso.name), vec![sso.key]));
-    let wanted: Vec<_> = wanted.into_iter().chain(relays).chain(sso).collect();
-    for (field, name, keys) in wanted {
-        let Some(name) = name else { continue };
-        let no = |message| Observed::no(kind::READY, reason::SECRET_NOT_FOUND, message);
-        let Some(secret) = secrets.get_opt(name).await.map_err(failed("read Secret", name))? else {
-            return Ok((
-                None,
-                Some(no(format!("{field} names Secret {name}, which does not exist; create it"))),
-            ));
-        };
-        if let Some(key) = keys.iter().find(|key| secret_keys::text(&secret, key).is_none()) {
-            return Ok((None, Some(no(format!("Secret {name} of {field} has no key `{key}`; add it")))));
-        }
-        if cluster.spec.tls.secret_name.as_deref() == Some(name)
-            && let Some(why) = certificates::unusable(&secret)
-        {
-            let text = format!(
-                "Secret {name} of {field} cannot be used: {why}; store a certificate and its matching key in it"
-            );
-            return Ok((None, Some(Observed::no(kind::READY, reason::SECRET_INVALID, text))));
-        }
-        if Some(name) == relay {
-            username = secret_keys::text(&secret, "username").map(|u| u.trim_end().to_owned());
-        }
-    }
-    Ok((username, None))
-}
-
-/// Applies the Secrets with the certificates, the CA first.
-async fn apply_certificates(context: &Context, secrets: &[Secret], stored: &Stored) -> Result<(), Error> {
-    if stored.authority.is_none()
-        && let Some(authority) = secrets.first()
-    {
-        // Created, not applied: of two operators that find none, one must fail before anything is signed with its CA.
-        let namespace = authority.namespace().unwrap_or_default();
-        let api: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
-        let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-        api.create(&params, authority).await.map_err(failed("create Secret", authority.name_any()))?;
-    }
-    for secret in secrets {
-        // With a UID, the API server only updates. A Secret that was deleted meanwhile is thus regenerated, and does
-        // not return with its old content.
-        let mut secret = secret.clone();
-        secret.metadata.uid = stored.uid(&secret.name_any());
-        let name = secret.name_any();
-        if stored.public.as_ref().is_some_and(|found| found.name_any() == name && issuance::was_issued(found))
-        {
-            // cert-manager created it for the operator's Certificate, so it may lack our labels.
-            issuance::take_back(context, &secret).await?;
-        } else {
-            apply_one(context, &secret).await?;
-        }
-    }
-    Ok(())
-}
-
-async fn apply(
-    cluster: &MailCluster,
-    context: &Context,
-    objects: &Objects,
-    rollout: &mut Rollout,
-) -> Result<(StatefulSet, Option<Service>), Error> {
-    apply_one(context, &objects.config).await?;
-    apply_one(context, &objects.account).await?;
-    let mut service = None;
-    for each in &objects.services {
-        service = Some(apply_service(cluster, context, each.clone()).await?);
-    }
-    for (name, network) in &objects.networks {
-        match network {
-            Some(network) => drop(apply_one(context, network).await?),
-            None => remove::<NetworkPolicy>(cluster, context, name).await?,
-        }
-    }
-    Ok((rollout.apply(cluster, context, &objects.nodes).await?, service))
-}
-
-async fn apply_service(
-    cluster: &MailCluster,
-    context: &Context,
-    mut wanted: Service,
-) -> Result<Service, Error> {
-    let name = wanted.name_any();
-    if name == cluster.name_any() && service::has_default_traffic_policy(cluster) {
-        let api: Api<Service> =
-            Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
-        let existing = api.get_opt(&name).await.map_err(failed("read Service", &name))?;
-        service::keep_traffic_policy(&mut wanted, existing);
-    }
-    apply_one(context, &wanted).await
-}
-
-/// Applies the PodDisruptionBudget, which protects the existing pods whatever else is wrong. A refusal is returned as a
-/// condition: some admission policies forbid budgets that allow no eviction, and that must not block the rest.
-async fn guard(
-    cluster: &MailCluster,
-    context: &Context,
-    budget: Option<&PodDisruptionBudget>,
-) -> Result<Option<Observed>, Error> {
-    let done = match budget {
-        Some(budget) => apply_one(context, budget).await.map(drop),
-        None => remove::<PodDisruptionBudget>(cluster, context, &cluster.name_any()).await,
-    };
-    match done {
-        Ok(()) => Ok(None),
-        Err(error) => error.refused().map(Some).ok_or(error),
-    }
-}
-
-async fn apply_one<K: Ours + Serialize>(context: &Context, object: &K) -> Result<K, Error> {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
-    let what = format!("{} {name}", K::kind(&()));
-    let api: Api<K> = Api::namespaced(context.client.clone(), &namespace);
-    let found = api.get_opt(&name).await.map_err(failed("read", &what))?;
-    let applied = context.applied.apply(&context.client, (&namespace, &name), object, found).await;
-    applied.map_err(failed("apply", what))
-}
-
-/// Deletes the self-signed certificate if the spec names another Secret. Call it once no pod reads the old one.
-async fn remove_certificate(cluster: &MailCluster, context: &Context) -> Result<(), Error> {
-    let own = Names::new(&cluster.name_any()).public_tls;
-    let key = (cluster.namespace().unwrap_or_default(), own.clone());
-    if public_secret(cluster) != own && context.stores.secret_version(&key).is_some() {
-        remove::<Secret>(cluster, context, &own).await?;
-    }
-    Ok(())
-}
-
-/// Deletes an object if it exists and the cluster owns it.
-async fn remove<K: Ours>(cluster: &MailCluster, context: &Context, name: &str) -> Result<(), Error> {
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
-    let what = format!("{} {name}", K::kind(&()));
-    let Some(found) = api.get_metadata_opt(name).await.map_err(failed("read", what.clone()))? else {
-        return Ok(());
-    };
-    if !found.owner_references().iter().any(|o| Some(&o.uid) == cluster.metadata.uid.as_ref()) {
-        return Ok(());
-    }
-    let exactly = Preconditions { uid: found.uid(), resource_version: found.resource_version() };
-    let params = DeleteParams { preconditions: Some(exactly), ..DeleteParams::default() };
-    api.delete(name, &params).await.map_err(failed("delete", what))?;
-    Ok(())
-}
-
-/// Queries the mailnodes' status. If a Ready cluster reports an outage, it is queried again for a while, because
-/// partitions may only be changing leaders.
-async fn ask(
-    cluster: &MailCluster,
-    context: &Context,
-) -> (Option<Arc<Connection>>, Result<ClusterStatus, String>) {
-    match context.clients.get(cluster).await {
-        Ok(client) => {
-            let ask = async || client.admin.cluster_status().await.map_err(|error| error.to_string());
-            let conditions = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
-            let was_ready = find(conditions, kind::READY).is_some_and(|ready| ready.status == "True");
-            let (begun, mut told) = (Instant::now(), ask().await);
-            while was_ready
-                && begun.elapsed() < UNREADY_TIMEOUT
-                && told.as_ref().map_or(true, |told| status::outage(cluster, told).is_some())
-            {
-                tokio::time::sleep(LOOK).await;
-                told = ask().await;
-            }
-            (Some(client), told)
-        }
-        Err(error) => (None, Err(error.to_string())),
-    }
-}
-
-async fn config_map(cluster: &MailCluster, context: &Context) -> Result<Option<ConfigMap>, Error> {
-    let name = Names::new(&cluster.name_any()).config;
-    let maps: Api<ConfigMap> =
-        Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
-    maps.get_opt(&name).await.map_err(failed("read ConfigMap", &name))
-}
-
-/// The nodes and their zones in the mailnodes' current configuration.
-fn kept_nodes(map: Option<&ConfigMap>) -> Option<(Shape, Vec<String>)> {
-    let text = map.and_then(|map| map.data.as_ref()?.get(CONFIG_FILE));
-    // An unreadable configuration is rewritten; the mailnodes know their own node list.
-    let config = text.and_then(|text| serde_yaml::from_str::<MailnodeConfig>(text).ok())?;
-    Some((objects::shape_of(&config), objects::zones_of(&config)))
-}
-
-/// The written node list and the one that the mailnodes follow can differ after the ConfigMap was lost. Returns the
-/// newer one, or the mailnodes' if the generations are equal.
-fn newest(kept: (Shape, Vec<String>), told: Option<&ClusterStatus>) -> (Shape, Vec<String>) {
-    let count = |nodes: usize| u64::try_from(nodes).unwrap_or(u64::MAX);
-    let followed = told.and_then(|told| told.topology.as_ref());
-    let Some(topology) = followed.filter(|topology| topology.generation >= kept.0.generation) else {
-        return kept;
-    };
-    let shape = Shape {
-        generation: topology.generation,
-        founders: count(topology.founders.len()),
-        staying: count(topology.nodes.iter().filter(|node| !node.leaving).count()),
-        running: count(topology.nodes.len()),
-    };
-    let mut nodes: Vec<_> = topology.nodes.iter().collect();
-    nodes.sort_unstable_by_key(|node| node.node);
-    (shape, nodes.into_iter().map(|node| node.zone.clone()).collect())
-}
-
-/// Sends the node list to the mailnodes, because the mounted file is updated only after a delay.
-async fn tell_nodes(
-    cluster: &MailCluster,
-    (shape, zones): (&Shape, &[String]),
-    client: &Connection,
-    told: Option<&ClusterStatus>,
-) {
-    let followed = told.and_then(|told| told.topology.as_ref()).map(|topology| topology.generation);
-    if followed.is_none_or(|generation| generation >= shape.generation) {
-        return;
-    }
-    if let Err(error) = client.admin.reconfigure(objects::topology(cluster, shape, zones)).await {
-        tracing::warn!(%error, cluster = cluster.name_any(), "failed to notify the mailnodes of a membership change");
-    }
-}
-
-async fn pods(cluster: &MailCluster, context: &Context) -> Result<Vec<Pod>, Error> {
-    let namespace = cluster.namespace().unwrap_or_default();
-    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);
-    let params = ListParams::default().labels(&format!("{CLUSTER_LABEL}={}", cluster.name_any()));
-    Ok(pods.list(&params).await.map_err(failed("list pods of", cluster.name_any()))?.items)
 }
 
 async fn report(

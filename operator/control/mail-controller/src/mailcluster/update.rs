@@ -465,7 +465,9 @@ fn unhealthy(
             // A quota or a policy may forbid the pod, which Kubernetes reports only in the StatefulSet's events.
             None => {
                 let look = format!("see `kubectl describe statefulset {}` for the cause", seen.name);
-                (replaced(ordinal), format!("pod {name} does not exist yet ({look})"))
+                // After hibernation no pod was replaced, and none may come.
+                let since = replaced(ordinal).or(notes.waits.filter(|_| pods.is_empty()).and_then(second));
+                (since, format!("pod {name} does not exist yet ({look})"))
             }
         };
         // Without the pods of a lost node, the others may lack a majority. Only one whose process does not run is at

@@ -412,3 +412,16 @@ fn notes_that_cannot_be_read_are_as_if_never_written() {
     assert_eq!(Notes::read(Some(&"nonsense".to_owned())), Notes::default());
     assert_eq!(Notes::read(Some(&notes("r").to_text())), notes("r"));
 }
+
+#[test]
+fn a_cluster_that_wakes_with_a_template_that_gets_no_pods_is_rolled_back() {
+    let (waking, waits) = (seen(Vec::new()), Notes { waits: Some(at(0).as_second()), ..notes("old") });
+    let deadline = i64::try_from(waking.deadline.as_secs()).unwrap();
+    assert!(matches!(next(&waking, &waits, at(deadline - 1)), Step::Wait { .. }));
+    assert!(matches!(next(&waking, &waits, at(deadline)), Step::RollBack(_)));
+    let drained = seen(vec![pod(1, "old"), pod(2, "old")]);
+    assert!(
+        matches!(next(&drained, &waits, at(deadline)), Step::Wait { .. }),
+        "one pod is away for a moment"
+    );
+}
