@@ -123,7 +123,8 @@ def test_a_maildomain_with_another_object_name_keeps_its_dkim_keys(served):
     kubectl(served, "delete", "maildomain/before", "--wait=false")
     assert keys("after") == before
     kubectl(served, "delete", "secret", "after-dkim")
-    mail.wait_for(lambda: get(served, "secret", "after-dkim")["data"] != before, within=60, every=1, what="new keys")
+    kubectl(served, "wait", "--for=create", "secret/after-dkim", "--timeout=60s")
+    assert get(served, "secret", "after-dkim")["data"] != before
 
 
 def test_a_certificate_that_the_spec_names_is_no_longer_the_operators(served):
@@ -158,7 +159,8 @@ def test_accounts_stay_with_their_cluster_beside_a_second_one(served):
 def test_a_mailcluster_with_another_name_does_not_get_the_accounts(served):
     password = create(served, "stayer")
     kubectl(served, "delete", "mailcluster/another", "maildomain/unclear", "--timeout=60s")
-    kept = {**SPEC, "storage": {"size": "1Gi", "deletionPolicy": "Retain"}}
+    # The certificate's Secret outlives the cluster, because an earlier test has named it in the spec.
+    kept = {**SPEC, "tls": {"secretName": "mail-tls"}, "storage": {"size": "1Gi", "deletionPolicy": "Retain"}}
     served.apply(resource("MailCluster", "mail", kept, NAMESPACE))
     mail.wait_for(lambda: not get(served, "pvc", "data-mail-0")["metadata"].get("ownerReferences"), what="a kept claim")
     kubectl(served, "delete", "mailcluster/mail", "--cascade=foreground", "--timeout=90s")
