@@ -195,6 +195,12 @@ class Site(Dev):
         with self.login() as client:
             return sorted(mail.tokens(client).elements())
 
+    def status(self) -> Json:
+        """The output of `quorumail status`, without the problems of the disk that the tests run on."""
+        status = super().status()
+        status["problems"] = [one for one in status["problems"] if one["runbook"] not in ("DiskFilling", "DiskSlow")]
+        return status
+
     def is_closed(self) -> bool:
         """Whether all nodes run, but are unready and greet no mail client."""
         for node in self.nodes.values():
