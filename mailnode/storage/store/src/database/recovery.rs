@@ -43,6 +43,9 @@ pub(crate) struct Opened {
 pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
     let durable = read_checkpoint(dir)?;
     forget_cached_journal(dir)?;
+    if durable == 0 {
+        discard_if_unused(dir)?;
+    }
     let error = match try_open(dir, cache_bytes) {
         Ok(index) if index.checkpoint >= durable => return Ok(index),
         Ok(_) => return Err(lost()),
@@ -64,6 +67,35 @@ pub(crate) fn open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
             Err(failed.err().unwrap_or(error))
         }
     }
+}
+
+/// Removes an index without a checkpoint to which nothing was ever written. fjall creates its files in several steps,
+/// and can neither open nor create them again if it was killed in between.
+fn discard_if_unused(dir: &Path) -> Result<(), StoreError> {
+    let first = dir.join("0.jnl");
+    if !first.exists() || newest_journal(dir)?.as_ref() != Some(&first) {
+        return Ok(());
+    }
+    let discard = || -> io::Result<()> {
+        // The journal is allocated with zeros, and no entry begins with one.
+        let mut start = Vec::new();
+        File::open(&first)?.take(1).read_to_end(&mut start)?;
+        let lock = File::options().create(true).append(true).open(dir.join("lock"))?;
+        if start.iter().any(|byte| *byte != 0) || lock.try_lock().is_err() {
+            return Ok(());
+        }
+        // The journal goes last, so that a kill in between leads here again.
+        for entry in fs::read_dir(dir)? {
+            match entry?.path() {
+                path if path.is_dir() => fs::remove_dir_all(path)?,
+                path if path != first && !path.ends_with("lock") => fs::remove_file(path)?,
+                _ => {}
+            }
+        }
+        File::open(dir)?.sync_all()?;
+        fs::remove_file(&first)
+    };
+    Ok(discard().map_err(fjall::Error::from)?)
 }
 
 /// Drops the newest journal from the page cache. After a failed sync, the cache holds data that will never reach the
@@ -224,4 +256,27 @@ fn write_part(from: &Path, to: &Path, len: u64) -> io::Result<()> {
     let mut target = File::create(to)?;
     io::copy(&mut File::open(from)?.take(len), &mut target)?;
     target.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_index_whose_creation_was_interrupted_is_created_again() {
+        for files in [&["lock", "0.jnl"][..], &["lock", "0.jnl", "version"]] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::create_dir(dir.path().join("keyspaces")).unwrap();
+            for file in files {
+                File::create(dir.path().join(file)).unwrap();
+            }
+            let index = open(dir.path(), DEFAULT_INDEX_CACHE).unwrap();
+            assert!(open(dir.path(), DEFAULT_INDEX_CACHE).is_err(), "an index that is in use is not removed");
+            index.keyspace.insert("key", "value").unwrap();
+            index.database.persist(fjall::PersistMode::SyncAll).unwrap();
+            drop(index);
+            let kept = open(dir.path(), DEFAULT_INDEX_CACHE).unwrap().keyspace.get("key").unwrap();
+            assert_eq!(kept.as_deref(), Some(&b"value"[..]), "{files:?}");
+        }
+    }
 }
