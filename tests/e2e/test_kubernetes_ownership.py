@@ -128,8 +128,9 @@ def test_a_maildomain_with_another_object_name_keeps_its_dkim_keys(served):
 
 
 def test_a_certificate_that_the_spec_names_is_no_longer_the_operators(served):
-    kubectl(served, "patch", "mailcluster/mail", "--type=merge", "-p", json.dumps({"spec": {"tls": {"secretName": "mail-tls"}}}))
-    mail.wait_for(lambda: not get(served, "secret", "mail-tls")["metadata"].get("ownerReferences"), every=0.5, what="no owner")
+    named = json.dumps({"spec": {"tls": {"secretName": "mail-tls"}}})
+    kubectl(served, "patch", "mailcluster/mail", "--type=merge", "-p", named)
+    mail.wait_for(lambda: not get(served, "secret", "mail-tls")["metadata"].get("ownerReferences"), what="no owner")
 
 
 def test_accounts_stay_with_their_cluster_beside_a_second_one(served):

@@ -123,8 +123,8 @@ def test_a_requested_backup_precedes_hibernation_and_waking_does_not_keep_a_refu
     site.patch(hibernate=True)
     site.reaches("Ready", "Hibernated")
     site.patch(hibernate=False)
-    template = eventually(lambda: (spec := get(site, "statefulset", "mail")["spec"])["replicas"] and spec["template"], "a pod")
-    assert "priorityClassName" not in template["spec"]
+    woken = eventually(lambda: (spec := get(site, "statefulset", "mail")["spec"])["replicas"] and spec, "a pod")
+    assert "priorityClassName" not in woken["template"]["spec"]
     site.patch(podTemplate=None, update=None)
     site.reaches("Ready", "Quorum")
 
