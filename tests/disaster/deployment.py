@@ -98,6 +98,7 @@ class Deployment(Sites):
         restore = self.put_back if self.vanished else None
         return {
             "try again when": self.wait_for_lock,
+            "are being archived again": lambda: time.sleep(PATIENCE),
             "use credentials that may delete": self.become_pruner if isinstance(self.bucket, LockedBucket) else None,
             r"put the missing objects back|restore repository\.json|restore the object": restore,
             "run a verification": restore and self.verify_and_put_back,
