@@ -11,6 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::RwLock;
 use quorumail_journal::Journal;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -45,6 +46,8 @@ pub(crate) struct Core {
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
     pub(crate) availability: Availability,
+    /// When the node started; the periodic heartbeats of all groups count from it.
+    pub(crate) started: Instant,
     /// The groups that this node leads, sorted.
     pub(crate) leads: watch::Sender<Vec<GroupId>>,
     /// Wakes the coordinator when this node has recorded a request for more partitions.
@@ -71,6 +74,7 @@ impl Core {
             stop.clone(),
         );
         Core {
+            started: Instant::now(),
             founding: founders_placement(&config),
             initial_layout: Arc::new(Layout::new(config.partitions)),
             topology: watch::Sender::new(Arc::new(topology)),
@@ -190,10 +194,10 @@ impl Core {
 
     /// Lets the replica ask for votes, unless the node is leaving.
     pub(crate) fn let_elect(&self, group: &Group) {
-        group.raft.runtime_config().elect(true);
+        group.elections.allow(&group.raft, true);
         // Checked afterwards: a concurrent hand-over disables elections either here or after this point.
         if self.availability.is_leaving() {
-            group.raft.runtime_config().elect(false);
+            group.elections.allow(&group.raft, false);
         }
     }
 

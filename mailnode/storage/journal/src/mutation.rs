@@ -26,7 +26,7 @@ pub enum Mutation {
     FollowOnEmptyDisk,
     /// A command is applied before this node's own disk has it.
     ApplyBeforeDurable,
-    /// A leader that crashed resumes leadership in its old term.
+    /// Has no effect: the Raft library cannot resume leadership in an old term.
     LeadAgainAfterCrash,
     /// A truncation of the log is not recorded.
     ForgetTruncation,
@@ -67,6 +67,7 @@ impl Mutation {
 #[cfg(feature = "simulation")]
 thread_local! {
     static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
+    static ACTIVE_READ: Cell<Option<ReadMutation>> = const { Cell::new(None) };
 }
 
 /// Activates a fault on this thread in place of any other; `None` turns faults off.
@@ -84,5 +85,48 @@ pub fn is(mutation: Mutation) -> bool {
 /// Always false: a build without the feature injects no faults.
 #[cfg(not(feature = "simulation"))]
 pub const fn is(_: Mutation) -> bool {
+    false
+}
+
+/// A condition that is left out when two replicas confirm a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReadMutation {
+    /// The reader has not applied its own log.
+    IgnoreOwnLog,
+    /// The reader has not applied as far as the other log reaches.
+    IgnorePeerLog,
+    /// The two replicas are not a majority of the voters.
+    AcceptMinority,
+    /// One of them has lost its disk.
+    AcceptEmptyDisk,
+}
+
+#[cfg(feature = "simulation")]
+impl ReadMutation {
+    /// All of them.
+    pub const ALL: &[ReadMutation] = &[
+        ReadMutation::IgnoreOwnLog,
+        ReadMutation::IgnorePeerLog,
+        ReadMutation::AcceptMinority,
+        ReadMutation::AcceptEmptyDisk,
+    ];
+}
+
+/// Like [`switch`].
+#[cfg(feature = "simulation")]
+pub fn switch_read(mutation: Option<ReadMutation>) {
+    ACTIVE_READ.set(mutation);
+}
+
+/// Whether the condition is left out on this thread.
+#[cfg(feature = "simulation")]
+pub fn is_read(mutation: ReadMutation) -> bool {
+    ACTIVE_READ.get() == Some(mutation)
+}
+
+/// Always false, like [`is`].
+#[cfg(not(feature = "simulation"))]
+pub const fn is_read(_: ReadMutation) -> bool {
     false
 }

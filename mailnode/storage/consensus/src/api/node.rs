@@ -12,7 +12,6 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::SnapshotPolicy;
 use quorumail_journal::Journal;
-use quorumail_journal::mutation::{self, Mutation};
 use quorumail_opaque::Opaque;
 use quorumail_proto::peer::peer_server::PeerServer;
 use tokio::sync::watch;
@@ -434,13 +433,14 @@ fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {
         // heartbeats at the real interval.
         heartbeat_interval: milliseconds(config.heartbeat_timeout()),
         enable_heartbeat: false,
+        enable_tick: false,
+        // `Elections` switches them on once the replica may vote.
+        enable_elect: false,
         election_timeout_min: milliseconds(config.election_timeout.start),
         election_timeout_max: milliseconds(config.election_timeout.end),
         enable_pre_vote: Some(true),
-        // A leader sends entries before its own disk has them, and does not durably record the latest commit index. If
-        // it resumed its old term after a crash, it would reuse the indexes of lost entries, which followers cannot
-        // detect, and would serve reads from a stale state. It must be elected again.
-        enable_leader_restore: Some(mutation::is(Mutation::LeadAgainAfterCrash)),
+        // A leader that has crashed does not campaign at its start: it may be read-only, or replaced already.
+        enable_leader_restore: Some(false),
         // A replica that lost its disk returns empty under its old id, so its log reverts.
         allow_log_reversion: Some(true),
         max_payload_entries: MAX_APPEND_ENTRIES,

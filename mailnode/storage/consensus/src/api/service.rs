@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use quorumail_proto::peer::forward_request::Kind;
 use quorumail_proto::peer::peer_server::Peer;
@@ -28,13 +29,14 @@ use crate::components::Components;
 use crate::health::availability::{READ_ONLY, Writes};
 use crate::machine::GroupId;
 use crate::replica::group::Group;
+use crate::requests::paired_read;
 use crate::requests::propose::Attempt;
 use crate::runtime::offload;
 use crate::snapshots::snapshot_in::Stream;
 use crate::transport::batches::Batches;
 use crate::transport::lane::{SESSION_REQUESTS, status_text};
 use crate::transport::peer_stream::{self, PeerConnection};
-use crate::transport::wire::{self, FORMAT, SnapshotHead};
+use crate::transport::wire::{self, FORMAT, SnapshotHead, VoteCall};
 use crate::types::{AppendRequest, AppendResult, TypeConfig, VoteRequest, VoteResponse};
 use crate::{cluster::membership, health::liveness, replica::quiescence};
 
@@ -101,9 +103,7 @@ impl Peer for PeerService {
     }
 
     async fn vote(&self, request: Request<GroupCall>) -> Result<Response<GroupReply>, Status> {
-        let call = request.into_inner();
-        let (group, vote) = (self.group(call.group)?, decode::<VoteRequest>(&call)?);
-        self.check_vote(&group, &vote)?;
+        let (group, vote) = self.vote_request(request.get_ref())?;
         if group.quiet.is_asleep() {
             quiescence::wake(&self.0.core, &group).await;
         }
@@ -112,9 +112,7 @@ impl Peer for PeerService {
     }
 
     async fn pre_vote(&self, request: Request<GroupCall>) -> Result<Response<GroupReply>, Status> {
-        let call = request.into_inner();
-        let (group, vote) = (self.group(call.group)?, decode::<VoteRequest>(&call)?);
-        self.check_vote(&group, &vote)?;
+        let (group, vote) = self.vote_request(request.get_ref())?;
         let lease = self.0.core.config.lease();
         let pulse_of = |leader: u64| self.0.core.links.get(leader).and_then(|link| link.pulse.heard());
         let leader = group.leader.borrow().node;
@@ -268,6 +266,15 @@ impl Peer for PeerService {
 const REJOINING: &str = "this replica is rejoining and cannot confirm that this leader is current";
 
 impl PeerService {
+    /// Decodes a request for a vote or a pre-vote, and checks that the replica may give one.
+    fn vote_request(&self, call: &GroupCall) -> Result<(Arc<Group>, VoteRequest), Status> {
+        let group = self.group(call.group)?;
+        let own = group.raft.server_metrics().borrow_watched().vote;
+        let vote = decode::<VoteCall>(call)?.into_request(own);
+        self.check_vote(&group, &vote)?;
+        Ok((group, vote))
+    }
+
     fn check_vote(&self, group: &Group, vote: &VoteRequest) -> Result<(), Status> {
         // Every founded voter of an added partition may campaign, so an empty replica must not vote even for a
         // candidate with only the first entry. Nor may any replica vote before the directory has started the group (see
@@ -416,6 +423,11 @@ impl Receiver {
                 });
                 Ok(())
             }
+            Some(lane_frame::Request::Forward(request)) if paired_read::is_question(&request) => {
+                let answer = paired_read::answer(&self.node.core, GroupId(request.group));
+                let reply = LaneReply { session, answer: Some(lane_reply::Answer::Forward(answer)) };
+                self.replies.send(reply).await.map_err(|error| error.to_string())
+            }
             Some(lane_frame::Request::Forward(request)) => {
                 let turn = self.forwarded.clone().try_acquire_owned();
                 let turn = turn.map_err(|_| "too many forwarded commands are in progress".to_owned())?;
@@ -462,7 +474,7 @@ impl Receiver {
         }
         group.observe_append(&request);
         if group.quiet.is_asleep() {
-            group.wake_by_append(!request.entries.is_empty()).await;
+            group.wake_if_dismissed().await;
         }
         Ok((group, request))
     }
@@ -493,13 +505,8 @@ fn reply(session: u64, result: &AppendResult) -> LaneReply {
 }
 
 async fn single(group: &Group, session: u64, request: AppendRequest) -> LaneReply {
-    let previous = request.prev_log_id;
-    let last = request.entries.last().map(|entry| entry.log_id).or(previous);
     match group.raft.append_entries(request).await {
-        Ok(response) if response.is_conflict() && previous.is_none() => {
-            closed(session, "log conflict without a previous entry".into())
-        }
-        Ok(response) => reply(session, &response.into_stream_result(previous, last)),
+        Ok(result) => reply(session, &result),
         Err(error) => closed(session, error.to_string()),
     }
 }

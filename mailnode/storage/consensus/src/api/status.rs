@@ -89,7 +89,7 @@ pub(crate) fn status_of(core: &Core, group: &Group) -> GroupStatus {
     let metrics = metrics.borrow_watched();
     let membership = metrics.membership_config.membership();
     let mut voters: Vec<NodeId> = membership.voter_ids().collect();
-    let mut learners: Vec<NodeId> = membership.learner_ids().collect();
+    let mut learners: Vec<NodeId> = membership.non_write_voter_ids().collect();
     voters.sort_unstable();
     if voters.is_empty()
         && core.topology().is_original()

@@ -50,7 +50,7 @@ fn led(core: &Core, group: &Group) -> Led {
         term: group.leader.borrow().term,
         voters: new.into_iter().collect(),
         old_voters: old.into_iter().collect(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         in_sync: core.in_sync(group),
         preferred: *group.preferred.lock(),
         level: group.level(),

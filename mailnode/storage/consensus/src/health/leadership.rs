@@ -148,7 +148,7 @@ pub(crate) async fn transfer(core: &Core, group: &Arc<Group>, target: NodeId) ->
 /// Transfers leadership of all groups and returns how many remain. The caller ensures that none comes back.
 pub(crate) async fn hand_over(core: &Core, handshake: &Handshake, within: Duration) -> usize {
     for group in core.groups() {
-        group.raft.runtime_config().elect(false);
+        group.elections.allow(&group.raft, false);
     }
     transfer_all(core, handshake, within).await
 }

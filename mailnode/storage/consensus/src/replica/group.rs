@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::machine::{GroupId, NodeId};
 use crate::replica::adapter::{Applied, Raft};
+use crate::replica::elections::Elections;
 use crate::replica::quiescence_state::Quiet;
 use crate::requests::read_quorum::ReadQuorum;
 use crate::snapshots::snapshot_slot::Incoming;
@@ -59,6 +60,7 @@ pub(crate) struct Group {
     released: Mutex<Option<Released>>,
     started: Instant,
     pub(crate) quiet: Quiet,
+    pub(crate) elections: Elections,
     pub(crate) read_quorum: Arc<ReadQuorum>,
 }
 
@@ -95,6 +97,7 @@ impl Group {
             released: Mutex::new(None),
             started: Instant::now(),
             quiet: Quiet::default(),
+            elections: Elections::default(),
             read_quorum,
         }
     }

@@ -3,6 +3,7 @@
 
 pub(crate) mod adapter;
 pub(crate) mod bootstrap;
+pub(crate) mod elections;
 pub(crate) mod group;
 pub(crate) mod quiescence;
 pub(crate) mod quiescence_state;

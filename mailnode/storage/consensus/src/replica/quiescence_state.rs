@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::machine::NodeId;
 
-/// The log position that all replicas of a quiet group share.
+/// A term, and a log index that all replicas of a quiet group have applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) term: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Quiet {
     pub(crate) phase: Mutex<Phase>,
     /// Whether the phase is not `Awake`.
     pub(crate) asleep: AtomicBool,
-    /// Counts the events that give the leader work.
+    /// Counts the events that keep the group awake for a while.
     pub(crate) activity: AtomicU64,
     /// Notified whenever the phase returns to `Awake`.
     awake: Notify,
@@ -44,7 +44,7 @@ pub(crate) struct Quiet {
 }
 
 impl Quiet {
-    /// Records that there is work.
+    /// Records a reason to be awake.
     pub(crate) fn touch(&self) {
         // Ordered against `asleep`: either the caller then sees the group asleep, or the task that puts it to sleep
         // sees the activity.

@@ -9,13 +9,14 @@ use openraft::async_runtime::WatchReceiver;
 use crate::machine::NodeId;
 use crate::node_core::Core;
 use crate::replica::group::{Group, current_leader};
-use crate::replica::rejoin;
+use crate::replica::{quiescence, rejoin};
 use crate::transport::handshake::Handshake;
 
 /// Spawns the tasks of a replica; they end when it stops.
 pub(crate) fn spawn(core: &Arc<Core>, handshake: &Arc<Handshake>, group: &Arc<Group>) {
     core.run_until(group.stop.clone(), watch_leader(core.clone(), group.clone()));
     core.run_until(group.stop.clone(), send_heartbeats(core.clone(), group.clone()));
+    core.run_until(group.stop.clone(), quiescence::resume_elections(core.clone(), group.clone()));
     if !group.log.is_proven() {
         core.run_until(
             group.stop.clone(),
@@ -28,7 +29,6 @@ pub(crate) fn spawn(core: &Arc<Core>, handshake: &Arc<Handshake>, group: &Arc<Gr
             }
         });
     } else if !core.availability.is_leaving() {
-        // The replica may have been created during a step-aside that has ended since.
         core.let_elect(group);
     }
 }
@@ -78,7 +78,10 @@ async fn send_heartbeats(core: Arc<Core>, group: Arc<Group>) {
         if !is_redundant && group.raft.trigger().heartbeat().await.is_err() {
             return;
         }
-        tokio::time::sleep(core.config.heartbeat).await;
+        // All groups use the same instants, so that their heartbeats share a batch.
+        let interval = core.config.heartbeat;
+        let past = core.started.elapsed().as_nanos() % interval.as_nanos().max(1);
+        tokio::time::sleep(interval - Duration::from_nanos(u64::try_from(past).unwrap_or(0))).await;
     }
 }
 

@@ -121,9 +121,6 @@ impl Replicas {
         let raft = Raft::new(self.core.config.node, self.engine.clone(), factory, log.clone(), adapter)
             .await
             .map_err(|error| failed(error.to_string()))?;
-        if !log.is_proven() || self.core.availability.is_leaving() {
-            raft.runtime_config().elect(false);
-        }
         // While the topology has never changed, the founding placement applies.
         let original = self.core.topology().is_original();
         let preferred = self.core.founding.get(&id).filter(|_| original).map(|placed| placed.voters[0]);

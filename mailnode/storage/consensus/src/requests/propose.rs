@@ -1,9 +1,9 @@
 //! Routes commands and queries to a group's leader, and retries them until they succeed or their deadline passes.
 //!
 //! A command with an unknown outcome is retried with the same bytes; the state machine deduplicates it by the id that
-//! it contains. A query reads from the local replica once that has applied everything the leader had committed when the
-//! query arrived (Raft's ReadIndex: a majority confirms the leader, and no clock is trusted). A node without a replica
-//! forwards the query.
+//! it contains. A query reads from the local replica once that has applied everything that was committed when the query
+//! arrived. Usually one other replica can confirm that ([`paired_read`]); otherwise a majority confirms the leader and
+//! its commit index (Raft's ReadIndex). Neither trusts a clock. A node without a replica forwards the query.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::raft::ClientWriteResponse;
 use parking_lot::Mutex;
 use quorumail_journal::mutation::{self, Mutation};
 use quorumail_proto::peer::forward_request::Kind;
@@ -27,6 +28,7 @@ use crate::machine::{GroupId, NodeId};
 use crate::node_core::Core;
 use crate::replica::group::Group;
 use crate::replica::quiescence;
+use crate::requests::paired_read;
 use crate::requests::query_pool::QueryPool;
 use crate::requests::read_point::{ReadPoint, split_index, with_index};
 use crate::requests::read_quorum::Sequence;
@@ -44,6 +46,9 @@ const ASK_OTHERS_INTERVAL: usize = 4;
 /// Longest wait for one answer from another node: a node that hangs must not use up the whole time. A repeated
 /// command is harmless. The [`transfer_time`] of the command is added.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+
+type WriteResult =
+    Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
 /// Why a command or a query failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -344,11 +349,7 @@ impl Proposer {
             let held = &held;
             let attempt = |leader: NodeId| async move {
                 let within = deadline.saturating_duration_since(Instant::now());
-                let index = match leader == self.core.config.node {
-                    true => self.read_index_here(held, within).await,
-                    false => self.ask_read_index(group, leader, within).await,
-                };
-                match index {
+                match self.read_index(held, leader, within).await {
                     Attempt::Done(index) if held.wait_applied(index).await => Attempt::Done(Bytes::new()),
                     Attempt::Done(_) => Attempt::Failed("the replica is being stopped".into()),
                     Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
@@ -415,7 +416,7 @@ impl Proposer {
         match self.core.group(group) {
             Some(held) if leader == self.core.config.node => self.query_here(&held, query, within).await,
             // A replica that is still being filled may take long to reach the read index.
-            Some(held) if !held.is_joining() => match self.ask_read_index(group, leader, within).await {
+            Some(held) if !held.is_joining() => match self.read_index(&held, leader, within).await {
                 Attempt::Done(index) => self.query_at(&held, query, index).await,
                 Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
                 Attempt::Failed(reason) => Attempt::Failed(reason),
@@ -440,8 +441,7 @@ impl Proposer {
                 "the group has not been raised to a format level that this node supports yet".into(),
             );
         }
-        quiescence::note_activity(&self.core, group).await;
-        match timeout(within, group.raft.client_write(Command::Normal(command))).await {
+        match timeout(within, self.write(group, command)).await {
             Ok(Ok(response)) => Attempt::Done(response.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => not_leader(forward),
             // Truncated by a new leader's log. If another replica kept it, it may still be committed: the command's id
@@ -452,9 +452,48 @@ impl Proposer {
         }
     }
 
-    /// The index that a reader has to wait for, confirmed by a majority, if this node leads.
+    /// Passes a command to the engine. That refuses it without a lease, which a quiet group lets expire.
+    async fn write(&self, group: &Group, command: Bytes) -> WriteResult {
+        let write = || group.raft.client_write(Command::Normal(command.clone()));
+        match write().await {
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(ForwardToLeader {
+                reason: ForwardReason::LeaseExpired,
+                ..
+            }))) => {
+                // The heartbeats of a read renew the lease.
+                if group.raft.get_read_linearizer(ReadPolicy::ReadIndex).await.is_err() {
+                    quiescence::wake(&self.core, group).await;
+                }
+                write().await
+            }
+            result => result,
+        }
+    }
+
+    /// The index that a reader of the local replica has to wait for. `leader` is the node that seems to lead.
+    async fn read_index(&self, group: &Arc<Group>, leader: NodeId, within: Duration) -> Attempt<u64> {
+        // A caller that takes this node for the leader must learn if it is not.
+        let is_leader = group.leader.borrow().node == Some(leader);
+        if is_leader && let Some(index) = paired_read::confirm(&self.core, group).await {
+            return Attempt::Done(index);
+        }
+        match leader == self.core.config.node {
+            true => self.read_index_here(group, within).await,
+            false => self.ask_read_index(group.id, leader, within).await,
+        }
+    }
+
+    /// The index that a reader has to wait for, confirmed by a majority, if this node leads. The heartbeats of the round
+    /// also tell the followers that the index is committed.
     pub(crate) async fn read_index_here(&self, group: &Arc<Group>, within: Duration) -> Attempt<u64> {
-        quiescence::note_activity(&self.core, group).await;
+        let index = self.quorum_round(group, within).await;
+        if matches!(index, Attempt::Failed(_)) {
+            quiescence::wake(&self.core, group).await;
+        }
+        index
+    }
+
+    async fn quorum_round(&self, group: &Arc<Group>, within: Duration) -> Attempt<u64> {
         if mutation::is(Mutation::ReadWithoutMajority)
             && group.leader.borrow().node == Some(self.core.config.node)
         {
@@ -506,7 +545,7 @@ impl Proposer {
         query: Bytes,
         within: Duration,
     ) -> Attempt<Bytes> {
-        match self.read_index_here(group, within).await {
+        match self.read_index(group, self.core.config.node, within).await {
             Attempt::Done(index) => self.query_at(group, query, index).await,
             Attempt::NotLeader(leader) => Attempt::NotLeader(leader),
             Attempt::Failed(reason) => Attempt::Failed(reason),
@@ -525,7 +564,7 @@ impl Proposer {
         };
         let index = match (1..=applied(group)).contains(&known) && !group.stop.is_cancelled() {
             true => Attempt::Done(known),
-            false => self.read_index_here(group, within).await,
+            false => self.read_index(group, self.core.config.node, within).await,
         };
         match index {
             Attempt::Done(index) => {

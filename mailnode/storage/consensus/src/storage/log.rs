@@ -308,6 +308,12 @@ impl GroupLog {
         self.0.contents.lock().proven
     }
 
+    /// The index of the last entry, durable or not, and whether the replica may vote, both at the same instant.
+    pub(crate) fn reach(&self) -> (Option<u64>, bool) {
+        let contents = self.0.contents.lock();
+        (contents.last().map(|last| last.index), contents.proven)
+    }
+
     /// The term of this replica's latest vote.
     pub(crate) fn term(&self) -> u64 {
         self.0.contents.lock().vote.map_or(0, |vote| vote.leader_id.term)

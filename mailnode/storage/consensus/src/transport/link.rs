@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, RwLock};
 use quorumail_proto::peer::forward_request::Kind;
 use quorumail_proto::peer::{ForwardReply, ForwardRequest, LaneFrame, lane_frame, lane_reply};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
@@ -36,6 +37,8 @@ pub(crate) struct Link {
     channel: Mutex<Option<Channel>>,
     /// The liveness of the peer's process.
     pub(crate) pulse: PeerPulse,
+    /// When the peer last failed to answer the question that confirms a read.
+    pub(crate) unanswered_question: Mutex<Option<Instant>>,
     /// Whether pulses to it have been started.
     pulsing: AtomicBool,
     /// Cancelled when the peer leaves the cluster, and when the node stops.
@@ -56,6 +59,7 @@ impl Link {
             pacer: Arc::default(),
             channel: Mutex::new(None),
             pulse: PeerPulse::default(),
+            unanswered_question: Mutex::new(None),
             pulsing: AtomicBool::new(false),
             stop,
             peer,

@@ -12,10 +12,9 @@ use openraft::errors::{ReplicationClosed, StreamingError};
 use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
-use openraft::raft::{SnapshotResponse, StreamAppendError, TransferLeaderRequest, TransferLeaderResponse};
+use openraft::raft::{AppendError, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse};
 use quorumail_proto::peer::{GroupCall, LaneFrame, lane_frame, lane_reply};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::MissedTickBehavior;
 
 use crate::config::transfer_time;
 use crate::machine::{GroupId, NodeId};
@@ -27,7 +26,7 @@ use crate::transport::append_pacing::Unanswered;
 use crate::transport::commit_deferral::defer_commits;
 use crate::transport::lane::{SESSION_REQUESTS, Session, SessionReply};
 use crate::transport::link::{Link, Links};
-use crate::transport::wire::{self, FORMAT};
+use crate::transport::wire::{self, FORMAT, VoteCall};
 use crate::types::{
     AppendRequest, AppendResult, RpcError, TypeConfig, Unreachable, Vote, VoteRequest, VoteResponse,
 };
@@ -122,11 +121,11 @@ impl NetBackoff<TypeConfig> for Network {
 
 impl NetVote<TypeConfig> for Network {
     async fn vote(&mut self, rpc: VoteRequest, _option: RPCOption) -> Result<VoteResponse, RpcError> {
-        self.call(Call::Vote, &rpc).await
+        self.call(Call::Vote, &VoteCall::new(&rpc)).await
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest, _option: RPCOption) -> Result<VoteResponse, RpcError> {
-        self.call(Call::PreVote, &rpc).await
+        self.call(Call::PreVote, &VoteCall::new(&rpc)).await
     }
 }
 
@@ -198,16 +197,12 @@ async fn send_heartbeat(
     let mut session = link.heartbeats.session(false).await?;
     let (append, bytes) = wire::encode_append(group.0, heartbeat);
     let frame = LaneFrame { session: session.id, request: Some(lane_frame::Request::Heartbeat(append)) };
-    let mut turns = tokio::time::interval(every);
-    turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // Not an interval: even its first tick waits for the timer's next millisecond.
     loop {
-        tokio::select! {
-            biased;
-            reply = session.replies.recv() => return append_result(reply),
-            _ = turns.tick() => {
-                link.counters.append_sent(bytes);
-                session.frames().send(frame.clone()).await.map_err(|_| "the stream was interrupted")?;
-            }
+        link.counters.append_sent(bytes);
+        session.frames().send(frame.clone()).await.map_err(|_| "the stream was interrupted")?;
+        if let Ok(reply) = tokio::time::timeout(every, session.replies.recv()).await {
+            return append_result(reply);
         }
     }
 }
@@ -274,7 +269,7 @@ impl NetStreamAppend<TypeConfig> for Network {
                 let (term, sequence) = (heartbeat.vote.leader_id.term, read_quorum.begin());
                 let answer = send_heartbeat(&link, self.group, heartbeat, *every).await.map_err(unreachable);
                 // A follower whose log conflicts has accepted the leader all the same.
-                if matches!(answer, Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) {
+                if matches!(answer, Ok(Ok(_) | Err(AppendError::Conflict { .. }))) {
                     read_quorum.acknowledge(self.target, term, sequence);
                 }
                 return Ok(Box::pin(futures::stream::iter([answer])) as BoxStream<'s, _>);

@@ -4,14 +4,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use openraft::raft::AppendError;
 use quorumail_proto::peer::Append;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::layout::{self, GrowthMark, Layout};
 use crate::types::{
-    AppendRequest, AppendResult, Command, Entry, LogId, Membership, Payload, SnapshotMeta, Vote, log_id,
-    term_of,
+    AppendRequest, AppendResult, Command, Entry, LogId, Membership, Payload, SnapshotMeta, Vote, VoteRequest,
+    log_id, term_of,
 };
 
 /// Version of the encodings below.
@@ -48,6 +49,28 @@ enum Carries {
     Membership(Membership),
     Level(u32),
     Growth(GrowthMark),
+}
+
+/// A request for a vote or a pre-vote, as all releases encode it. The engine's type names the leader that has asked for
+/// a transfer, to protect reads under a lease. We have none of those.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct VoteCall {
+    vote: Vote,
+    last_log_id: Option<LogId>,
+    is_transfer: bool,
+}
+
+impl VoteCall {
+    pub(crate) fn new(request: &VoteRequest) -> VoteCall {
+        let is_transfer = request.leadership_transfer_from.is_some();
+        VoteCall { vote: request.vote, last_log_id: request.last_log_id, is_transfer }
+    }
+
+    /// The request for a replica whose vote is `own`. A transfer overrides the lease of the leader that it follows.
+    pub(crate) fn into_request(self, own: Vote) -> VoteRequest {
+        let leadership_transfer_from = self.is_transfer.then_some(own);
+        VoteRequest { vote: self.vote, last_log_id: self.last_log_id, leadership_transfer_from }
+    }
 }
 
 /// Metadata in a snapshot's first chunk.
@@ -163,17 +186,41 @@ pub(crate) fn level_in(request: &AppendRequest) -> Option<u32> {
     request.entries.iter().filter_map(level).max()
 }
 
+/// Why an append was refused, as all releases encode it: without the engine's hint at where two logs diverge.
+#[derive(Serialize, Deserialize)]
+enum Refusal {
+    Conflict(LogId),
+    HigherVote(Vote),
+}
+
 pub(crate) fn encode_append_result(result: &AppendResult) -> Bytes {
-    encode(result)
+    encode(&result.as_ref().map_err(|error| match error {
+        AppendError::Conflict { log_id, .. } => Refusal::Conflict(*log_id),
+        AppendError::HigherVote(vote) => Refusal::HigherVote(*vote),
+    }))
 }
 
 pub(crate) fn decode_append_result(format: u32, bytes: &[u8]) -> Result<AppendResult, WireError> {
-    decode(format, bytes)
+    let result: Result<Option<LogId>, Refusal> = decode(format, bytes)?;
+    Ok(result.map_err(|refusal| match refusal {
+        Refusal::Conflict(log_id) => AppendError::Conflict { log_id, hint: None },
+        Refusal::HigherVote(vote) => AppendError::HigherVote(vote),
+    }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_vote_request_has_the_bytes_of_earlier_releases() {
+        let (vote, leader) = (Vote::new(7, 2), Vote::new_committed(6, 1));
+        let request =
+            VoteRequest { vote, last_log_id: Some(log_id(6, 90)), leadership_transfer_from: Some(leader) };
+        let bytes = [7, 2, 0, 1, 6, 90, 1];
+        assert_eq!(encode(&VoteCall::new(&request)), &bytes[..]);
+        assert_eq!(decode::<VoteCall>(FORMAT, &bytes).unwrap().into_request(leader), request);
+    }
 
     proptest::proptest! {
         #[test]

@@ -179,7 +179,7 @@ fn group_term(cluster: &Cluster, node: NodeId, group: usize) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_groups_go_quiet_and_wake_for_writes_reads_and_losses() {
+async fn groups_stay_quiet_for_writes_and_reads_and_wake_for_losses() {
     let _turn = ONE_AT_A_TIME.lock().await;
     const GROUPS: u32 = 6;
     const LEASE: Duration = Duration::from_secs(2);
@@ -208,15 +208,29 @@ async fn idle_groups_go_quiet_and_wake_for_writes_reads_and_losses() {
     }
     for group in 0..=GROUPS {
         let started = Instant::now();
-        cluster.node(1).propose(group, 100, b"woken", PATIENCE).await.expect("acknowledged");
+        cluster.node(1).propose(group, 100, b"first", PATIENCE).await.expect("acknowledged");
         println!("the first write to quiet group {group} took {:?}", started.elapsed());
         assert_eq!(cluster.node(2).count(group).await, 6);
     }
-    assert_eq!(terms(&cluster, 0), before, "waking elects nobody");
-    until("all groups to be quiet again", || quiet(&cluster).then_some(())).await;
-    assert_eq!(cluster.node(0).count(1).await, 6, "a read wakes the group as well");
+    assert_eq!(terms(&cluster, 0), before, "nobody is elected");
+    until("all groups to be quiet", || quiet(&cluster).then_some(())).await;
+    // A starved process may miss a pulse or an answer, which costs heartbeats. So one undisturbed turn is enough.
+    let appends = |cluster: &Cluster| -> u64 {
+        cluster.nodes.values().map(|node| node.consensus.metrics().append_frames_sent).sum()
+    };
+    for turn in 1.. {
+        cluster.node(1).propose(1, 100 + turn, b"quietly", PATIENCE).await.expect("acknowledged");
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        let sent = appends(&cluster);
+        for node in 0..3 {
+            assert_eq!(cluster.node(node).count(1).await, 6 + turn);
+        }
+        if appends(&cluster) == sent && quiet(&cluster) {
+            break;
+        }
+        assert!(turn < 30, "writes wake the group, or reads send heartbeats");
+    }
     assert_eq!(terms(&cluster, 0), before);
-    until("all groups to be quiet again", || quiet(&cluster).then_some(())).await;
     let lost = cluster.leader(1).await;
     cluster.crash(lost);
     let other = (lost + 1) % 3;
