@@ -34,7 +34,7 @@ use super::{
     source::{self, Source},
 };
 
-/// Bounds of the time between two polls of the repository. Each costs a request for every group.
+/// Bounds of the time between two polls of the repository. Each reads the fence and the source's progress reports.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(15);
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(200);
@@ -140,6 +140,9 @@ impl Promotion<'_> {
         let repository = standby.mounted.source().await?.repository().clone();
         let mut fork = None;
         if settings.mode == Mode::Standby {
+            if self.source.is_none() || standby.state().new_uid_validity.is_some() {
+                self.followed.expire();
+            }
             (settings.source, fork) = self.followed.resolve(&repository, &settings.source).await?;
         }
         standby.observed.lock().source.clone_from(&settings.source);

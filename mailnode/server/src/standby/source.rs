@@ -20,6 +20,17 @@ pub(super) struct Source {
     proofs: Option<Proofs>,
 }
 
+/// How much of the repository a refresh lists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Refresh {
+    /// As little as possible; the result may be late.
+    Poll,
+    /// Everything, because a promotion was requested.
+    Complete,
+    /// Everything, for the cut of the promotion.
+    Final,
+}
+
 impl Source {
     pub(super) async fn open(
         settings: Settings,
@@ -48,7 +59,8 @@ impl Source {
         replicas: &Replicas,
         room: Room,
     ) -> Result<Option<Problem>, Problem> {
-        let warning = self.refresh(false).await?;
+        let how = if standby.state().new_uid_validity.is_some() { Refresh::Complete } else { Refresh::Poll };
+        let warning = self.refresh(how).await?;
         let cut = self.timeline.approximate_cut();
         let partitions = cut.base.last_partition();
         {
@@ -76,7 +88,7 @@ impl Source {
 
     /// The cut of a promotion, with everything that the source has shipped by now. Fails if a gap hides some of it.
     pub(super) async fn final_cut(&mut self, replicas: &Replicas) -> Result<Cut, Problem> {
-        self.refresh(true).await?;
+        self.refresh(Refresh::Final).await?;
         if let Some(gap) = self.gap() {
             return Err(gap);
         }
@@ -86,15 +98,22 @@ impl Source {
         Ok(self.timeline.exact_cut(is_moving).await?)
     }
 
-    async fn refresh(&mut self, is_final: bool) -> Result<Option<Problem>, Problem> {
+    async fn refresh(&mut self, how: Refresh) -> Result<Option<Problem>, Problem> {
         if self.settings.backup.is_some() {
             if let Some(until) = self.settings.until {
                 self.timeline.refresh(Some(Timestamp(until))).await?;
             }
             return Ok(None);
         }
-        self.timeline.refresh(None).await?;
-        match self.timeline.adopt_newest(is_final).await {
+        let is_final = how == Refresh::Final;
+        let adopted = if how == Refresh::Poll {
+            self.timeline.poll_archive().await?;
+            self.timeline.poll_backups().await
+        } else {
+            self.timeline.refresh(None).await?;
+            self.timeline.adopt_newest(is_final).await
+        };
+        match adopted {
             // The source prunes after each backup.
             Err(RepositoryError::Busy { .. }) if !is_final => {}
             Err(error) if error.is_damage() || !is_final => return Ok(Some(error.into())),

@@ -484,12 +484,28 @@ impl Repository {
     /// shortens the restore window, and [`Repository::verify`] reports it. Without any report, the tips are used
     /// instead.
     pub(crate) async fn shipped_runs(&self, cluster_uid: &str) -> Result<Vec<RunInfo>, RepositoryError> {
+        let names = self.report_names(cluster_uid).await?;
+        self.read_reports(cluster_uid, &names).await
+    }
+
+    /// The names of a cluster's progress reports: one for each node that has ever shipped a group.
+    pub(crate) async fn report_names(&self, cluster_uid: &str) -> Result<Vec<String>, RepositoryError> {
+        let listed = self.0.objects.list(&shipped_below(cluster_uid)).await?;
+        Ok(listed.into_iter().map(|listed| listed.name).collect())
+    }
+
+    /// Like [`Repository::shipped_runs`], with the names from an earlier listing.
+    pub(crate) async fn read_reports(
+        &self,
+        cluster_uid: &str,
+        names: &[String],
+    ) -> Result<Vec<RunInfo>, RepositoryError> {
         let mut runs = Vec::new();
-        for listed in self.0.objects.list(&shipped_below(cluster_uid)).await? {
-            let reported = match self.read_shipped(&listed.name).await {
+        for name in names {
+            let reported = match self.read_shipped(name).await {
                 Ok(reported) => reported,
                 Err(error) if error.is_damage() => {
-                    tracing::warn!(object = listed.name, %error, "the archive status reported by a node cannot be decoded");
+                    tracing::warn!(object = name.as_str(), %error, "the archive status reported by a node cannot be decoded");
                     continue;
                 }
                 Err(error) => return Err(error),

@@ -2,7 +2,15 @@
 
 mod deletion;
 
-use std::{ops::Range, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    ops::Range,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{
@@ -90,6 +98,10 @@ pub(crate) struct Objects {
     gives_way: Option<GivesWay>,
     retry_for: Duration,
     moved: Moved,
+    listed_pages: AtomicU64,
+    /// Calls of [`Objects::get`] and [`Objects::size`].
+    #[cfg(test)]
+    pub(crate) reads: AtomicU64,
 }
 
 /// State that is specific to the backend.
@@ -198,7 +210,15 @@ impl Objects {
             gives_way: limits.gives_way.clone(),
             retry_for: limits.retry_for,
             moved,
+            listed_pages: AtomicU64::new(0),
+            #[cfg(test)]
+            reads: AtomicU64::new(0),
         })
+    }
+
+    /// The pages that were listed through this connection. Each is one request.
+    pub(crate) fn listed_pages(&self) -> u64 {
+        self.listed_pages.load(Relaxed)
     }
 
     pub(crate) fn location(&self) -> &str {
@@ -407,6 +427,8 @@ impl Objects {
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Bytes, RepositoryError> {
+        #[cfg(test)]
+        self.reads.fetch_add(1, Relaxed);
         self.retrying("reading", name, || async {
             let found = self.store.get(&self.path(name)).await?;
             let bytes = found.bytes().await?;
@@ -452,6 +474,7 @@ impl Objects {
 
     /// Lists one page of the objects under `prefix` whose names sort after `after`.
     pub(crate) async fn page(&self, prefix: &str, after: Option<&str>) -> Result<Page, RepositoryError> {
+        self.listed_pages.fetch_add(1, Relaxed);
         let (most, is_in_order) = match &self.place {
             Place::S3 { .. } | Place::Native(_) => (PAGE, true),
             Place::Directory(_) => (DIRECTORY_PAGE, false),
@@ -520,6 +543,8 @@ impl Objects {
     }
 
     async fn size(&self, name: &str) -> Result<Option<u64>, RepositoryError> {
+        #[cfg(test)]
+        self.reads.fetch_add(1, Relaxed);
         self.retrying("reading", name, || async {
             match self.store.head(&self.path(name)).await {
                 Err(object_store::Error::NotFound { .. }) => Ok(None),

@@ -1,17 +1,20 @@
 //! Tracks the newest state of a cluster that its repository holds, and keeps the backup that it starts from pinned.
 
-use std::time::Duration;
+mod polling;
+
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use quorumail_store::Timestamp;
 
+use self::polling::Schedule;
 use super::{
     Cut,
     cut::{copy_times, of_group},
     releases, runs,
 };
 use crate::{
-    ArchiveEnd, BackupId, Manifest, Repository, RepositoryError,
+    ArchiveEnd, BackupId, GroupManifest, Manifest, Repository, RepositoryError,
     ancestry::supersedes,
     archive::{Point, RunInfo, chain},
     format,
@@ -37,6 +40,18 @@ pub struct Timeline {
     archive: Runs,
     /// The instant up to which the archive is used; none if only the base is.
     until: Option<Timestamp>,
+    /// The names of the progress reports, as last listed.
+    reports: Vec<String>,
+    /// None until a refresh has succeeded, and after a poll that did not finish.
+    schedule: Option<Schedule>,
+}
+
+/// How far the archive continues one group of a backup.
+struct GroupReach {
+    until: Timestamp,
+    is_passed: bool,
+    /// Whether a run or a report lies beyond entries that the listed runs lack.
+    has_gap: bool,
 }
 
 /// How far the archive continues a backup.
@@ -69,6 +84,8 @@ impl Timeline {
             backups: Vec::new(),
             archive: Runs::new(),
             until: None,
+            reports: Vec::new(),
+            schedule: None,
         })
     }
 
@@ -77,27 +94,19 @@ impl Timeline {
         self.repository = repository;
     }
 
-    /// Lists what has been archived since the last call. Cuts then end at `until`, or else as late as possible.
+    /// Lists what every group has archived since the last call. Cuts then end at `until`, or else as late as possible.
     ///
     /// # Errors
     /// [`RepositoryError::OutsideWindow`] if the archive does not lead to `until`.
     pub fn refresh(&mut self, until: Option<Timestamp>) -> BoxFuture<'_, Result<(), RepositoryError>> {
         Box::pin(async move {
+            self.schedule = None;
             // First the reports, so that the runs which they cover are listed.
-            let reports = self.repository.shipped_runs(&self.base.cluster.uid).await?;
-            // A partition is announced before the directory's archive refers to it.
-            let mut listed = 0;
-            while listed < self.base.groups.len() {
-                self.list_runs(listed, &reports).await?;
-                listed = self.base.groups.len();
-                self.base = with_added(&self.repository, self.base.clone()).await?;
-            }
-            // The reports of a partition without an announcement show that the announcement is missing.
-            let partitions = self.base.last_partition();
-            self.archive.retain(|group, _| *group <= partitions);
-            for report in reports.into_iter().filter(|report| report.group > partitions) {
-                self.archive.entry(report.group).or_default().push(report);
-            }
+            self.list_reports().await?;
+            let groups = self.base.groups.iter().map(|group| group.group).collect();
+            self.list_runs(groups).await?;
+            self.list_added_partitions().await?;
+            self.schedule = Some(Schedule::new());
             let latest = self.reach(&self.base).until;
             let window = copy_times(&self.base).max().zip(latest);
             if let Some(asked) = until
@@ -111,15 +120,45 @@ impl Timeline {
         })
     }
 
-    /// Updates the runs of the base's groups, except the first `skipped`.
-    async fn list_runs(&mut self, skipped: usize, reports: &[RunInfo]) -> Result<(), RepositoryError> {
+    async fn list_reports(&mut self) -> Result<(), RepositoryError> {
+        self.reports = self.repository.report_names(&self.base.cluster.uid).await?;
+        self.read_reports().await
+    }
+
+    /// Replaces the reports. Those of a partition without an announcement show that the announcement is missing.
+    async fn read_reports(&mut self) -> Result<(), RepositoryError> {
+        let reports = self.repository.read_reports(&self.base.cluster.uid, &self.reports).await?;
+        self.archive.retain(|_, runs| {
+            runs.retain(|run| run.bytes > 0);
+            !runs.is_empty()
+        });
+        for report in reports {
+            self.archive.entry(report.group).or_default().push(report);
+        }
+        Ok(())
+    }
+
+    /// Call it after listing the directory: a partition is announced before the directory's archive refers to it.
+    async fn list_added_partitions(&mut self) -> Result<(), RepositoryError> {
+        loop {
+            let known = self.base.groups.len();
+            self.base = with_added(&self.repository, self.base.clone()).await?;
+            if self.base.groups.len() == known {
+                return Ok(());
+            }
+            let added = self.base.groups[known..].iter().map(|group| group.group).collect();
+            self.list_runs(added).await?;
+        }
+    }
+
+    /// Updates the runs of these groups of the base.
+    async fn list_runs(&mut self, groups: BTreeSet<u32>) -> Result<(), RepositoryError> {
         let mut listings = Vec::new();
-        for group in &self.base.groups[skipped..] {
+        for group in self.base.groups.iter().filter(|group| groups.contains(&group.group)) {
             let (repository, uid) = (self.repository.clone(), self.base.cluster.uid.clone());
             let (number, copied) = (group.group, group.log_index);
-            let mut known = of_group(&self.archive, number).to_vec();
-            known.retain(|run| run.bytes > 0);
-            let reported: Vec<RunInfo> = reports.iter().filter(|run| run.group == number).cloned().collect();
+            let (mut known, reported): (Vec<RunInfo>, Vec<RunInfo>) =
+                of_group(&self.archive, number).iter().cloned().partition(|run| run.bytes > 0);
             listings.push(async move {
                 // The listing restarts before a gap, in case it is filled later.
                 let reached = runs::end(copied, &known);
@@ -144,34 +183,50 @@ impl Timeline {
     /// so only if that saves more changes. Call it after [`Timeline::refresh`]. After an error, the base is as before.
     pub fn adopt_newest(&mut self, is_final: bool) -> BoxFuture<'_, Result<(), RepositoryError>> {
         Box::pin(async move {
-            let backups = self.repository.manifest_objects().await?;
-            let backups: Vec<String> = backups.into_iter().map(|listed| listed.name).collect();
-            if backups != self.backups {
-                let newest = self.repository.newest(&self.base.cluster.uid).await?;
-                self.candidate =
-                    newest.filter(|newest| supersedes(newest, &self.base)).map(Manifest::without_packs);
-                self.backups = backups;
-            }
-            let Some(mut candidate) = self.candidate.clone() else { return Ok(()) };
-            let added = self.base.groups.get(candidate.groups.len()..).unwrap_or_default();
-            if added.iter().any(|group| !group.position.is_empty()) {
-                return Ok(());
-            }
-            candidate.groups.extend_from_slice(added);
-            let (old, new) = (self.reach(&self.base), self.reach(&candidate));
-            let is_overdue = format::now() > candidate.finished.plus_millis(ARCHIVE_TIMEOUT_MILLIS);
-            let cannot_wait = is_final || is_overdue || old.gap.is_some() || old.until.is_none();
-            let is_free = !is_final && new.is_passed && new.until.is_some();
-            // The time of a base that no archive continues may be from a fast clock.
-            let is_ahead = new.complete > old.complete
-                || (!old.is_passed && copy_times(&self.base).max() > copy_times(&candidate).max());
-            if is_free || (cannot_wait && is_ahead) {
-                pin_base(&self.repository, &candidate.id, &self.holder).await?;
-                tracing::info!(backup = %candidate.id, "adopted a newer backup of the source");
-                (self.base, self.candidate, self.until) = (candidate, None, new.until);
-            }
-            Ok(())
+            self.list_backups().await?;
+            self.adopt_candidate(is_final).await
         })
+    }
+
+    /// Updates the candidate. Returns the pages that the listing takes while nothing changes.
+    async fn list_backups(&mut self) -> Result<u64, RepositoryError> {
+        let before = self.listed_pages();
+        let backups = self.repository.manifest_objects().await?;
+        let pages = self.listed_pages() - before;
+        let backups: Vec<String> = backups.into_iter().map(|listed| listed.name).collect();
+        if backups != self.backups {
+            let newest = self.repository.newest(&self.base.cluster.uid).await?;
+            self.candidate =
+                newest.filter(|newest| supersedes(newest, &self.base)).map(Manifest::without_packs);
+            self.backups = backups;
+        }
+        Ok(pages)
+    }
+
+    fn listed_pages(&self) -> u64 {
+        self.repository.0.objects.listed_pages()
+    }
+
+    async fn adopt_candidate(&mut self, is_final: bool) -> Result<(), RepositoryError> {
+        let Some(mut candidate) = self.candidate.clone() else { return Ok(()) };
+        let added = self.base.groups.get(candidate.groups.len()..).unwrap_or_default();
+        if added.iter().any(|group| !group.position.is_empty()) {
+            return Ok(());
+        }
+        candidate.groups.extend_from_slice(added);
+        let (old, new) = (self.reach(&self.base), self.reach(&candidate));
+        let is_overdue = format::now() > candidate.finished.plus_millis(ARCHIVE_TIMEOUT_MILLIS);
+        let cannot_wait = is_final || is_overdue || old.gap.is_some() || old.until.is_none();
+        let is_free = !is_final && new.is_passed && new.until.is_some();
+        // The time of a base that no archive continues may be from a fast clock.
+        let is_ahead = new.complete > old.complete
+            || (!old.is_passed && copy_times(&self.base).max() > copy_times(&candidate).max());
+        if is_free || (cannot_wait && is_ahead) {
+            pin_base(&self.repository, &candidate.id, &self.holder).await?;
+            tracing::info!(backup = %candidate.id, "adopted a newer backup of the source");
+            (self.base, self.candidate, self.until) = (candidate, None, new.until);
+        }
+        Ok(())
     }
 
     /// A group whose archive continues only after missing entries.
@@ -211,16 +266,25 @@ impl Timeline {
     fn reach(&self, backup: &Manifest) -> Reach {
         let (mut until, mut is_passed, mut gap) = (Timestamp(i64::MAX), true, None);
         for group in &backup.groups {
-            let all = of_group(&self.archive, group.group);
-            let chained = chain(Point { log_index: group.log_index, at: group.applied_at }, all);
-            until = until.min(chained.iter().map(|run| run.last_at).fold(group.applied_at, Timestamp::max));
-            is_passed &= !chained.is_empty();
-            let end = chained.last().map_or(group.log_index, |run| run.last);
-            gap = gap.or(all.iter().any(|run| run.last > end).then_some(group.group));
+            let reach = self.group_reach(group);
+            until = until.min(reach.until);
+            is_passed &= reach.is_passed;
+            gap = gap.or(reach.has_gap.then_some(group.group));
         }
         let until = copy_times(backup).all(|copied| copied <= until).then_some(until);
         let complete = until.or_else(|| copy_times(backup).min()).unwrap_or(backup.started);
         Reach { until, complete, is_passed, gap }
+    }
+
+    fn group_reach(&self, group: &GroupManifest) -> GroupReach {
+        let all = of_group(&self.archive, group.group);
+        let chained = chain(Point { log_index: group.log_index, at: group.applied_at }, all);
+        let end = chained.last().map_or(group.log_index, |run| run.last);
+        GroupReach {
+            until: chained.iter().map(|run| run.last_at).fold(group.applied_at, Timestamp::max),
+            is_passed: !chained.is_empty(),
+            has_gap: all.iter().any(|run| run.last > end),
+        }
     }
 }
 
