@@ -58,7 +58,7 @@ REPLICATION = [
     ("Sync latency", "graph", "s", 12, "Mean fdatasync duration, by mailnode.", [(f'rate(quorumail_journal_sync_seconds_total{{{C}}}[5m]) / rate(quorumail_journal_syncs_total{{{C}}}[5m])', "{{pod}}")], None),
     ("Bytes on disk", "graph", "bytes", 12, "Journal size: total, and reclaimable by compaction.", [(f'quorumail_journal_disk_bytes{{{C}}}', "{{pod}} total"), (f'quorumail_journal_dead_bytes{{{C}}}', "{{pod}} reclaimable")], None),
     ("Snapshots and repairs", "graph", "short", 12, "Per hour.", [(f'sum(increase(quorumail_snapshots_installed_total{{{C}}}[1h]))', "snapshots"), (f'sum by (kind) (increase(quorumail_repairs_total{{{C}}}[1h]))', "repaired {{kind}}"), (f'sum by (kind) (quorumail_unrepaired{{{C}}})', "not repaired {{kind}}")], None),
-    ("Memory", "graph", "bytes", 12, "Resident memory per mailnode.", [(f'process_resident_memory_bytes{{{C}}}', "{{pod}}")], None),
+    ("Memory", "graph", "bytes", 12, "Resident memory per mailnode, and the heap memory in use.", [(f'process_resident_memory_bytes{{{C}}}', "{{pod}} resident"), (f'quorumail_memory_allocated_bytes{{{C}}}', "{{pod}} allocated")], None),
 ]
 BACKUPS = [
     ("Recovery point age", "stat", "s", 6, "How much mail would be lost if the whole MailCluster were lost (RPO).", [(f'max(quorumail_recovery_point_age_seconds{{{P}}})', "")], [900, 3600]),

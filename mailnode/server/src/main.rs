@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 /// Threads at least: consensus must go on while another thread is busy.
 const MIN_THREADS: usize = 4;
 
-/// Small objects of many threads live and die by the ten thousand a second here.
+/// Threads share its few arenas, so memory does not grow with their number. `.cargo/config.toml` has its options.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// One node of the Quorumail mail server.
 #[derive(Debug, Parser)]
@@ -34,8 +34,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    // The allocator asks for huge pages for each thread, of which an idle node touches little: 70 MiB for nothing. Where the
-    // kernel knows none, none are used.
+    // A transparent huge page is resident as a whole, however little of it is in use. Old kernels refuse the call.
     let _ = nix::sys::prctl::set_thp_disable(true);
     let arguments = Arguments::parse();
     quorumail_logging::start("info,openraft=warn");

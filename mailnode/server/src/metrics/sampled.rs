@@ -15,6 +15,7 @@ use quorumail_net::{
     tls::{InternalTls, PublicTls},
 };
 use rustix::process::{Resource, getrlimit};
+use tikv_jemalloc_ctl::{epoch, stats};
 use tokio::sync::watch;
 
 use crate::http::Readiness;
@@ -88,6 +89,10 @@ fn sample_memory(text: &mut Exposition, budget: &Budget) {
 pub(super) fn process() -> String {
     let mut text = Exposition::default();
     text.gauge("build_info", "Version of this mailnode.").labelled("version", env!("CARGO_PKG_VERSION"), 1);
+    // The allocator's statistics are a snapshot, which a new epoch refreshes.
+    if let Ok(allocated) = epoch::advance().and_then(|_| stats::allocated::read()) {
+        text.gauge("memory_allocated_bytes", "Heap memory in use.").value(allocated);
+    }
     let mut text = text.into_text();
     let resident =
         std::fs::read_to_string("/proc/self/status").ok().and_then(|status| resident_bytes(&status));

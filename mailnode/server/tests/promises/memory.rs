@@ -72,6 +72,8 @@ async fn large_messages_beyond_the_budget_take_turns_and_are_read_back_through_e
     ] {
         assert!(metrics.lines().any(|found| found == line), "{line}");
     }
+    let allocated = metrics.lines().find_map(|line| line.strip_prefix("quorumail_memory_allocated_bytes "));
+    assert!(allocated.unwrap().parse::<u64>().unwrap() > (1 << 20), "the allocator counts the node's heap");
 }
 
 #[tokio::test(flavor = "multi_thread")]

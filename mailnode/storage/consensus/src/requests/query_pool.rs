@@ -1,6 +1,6 @@
 //! The threads that run the state machine's queries.
 //!
-//! The allocator keeps a few megabytes for each thread that has read a large body. Limiting the queries in progress
+//! Each thread costs its stack and a cache of freed memory in the allocator. Limiting the queries in progress
 //! does not limit the threads of the runtime's shared pool: on a busy machine, the next query arrives before the last
 //! one's thread counts as idle, and starts another.
 
