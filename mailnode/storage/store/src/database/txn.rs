@@ -260,8 +260,26 @@ impl View for Txn<'_> {
 
     fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError> {
         let mut pending = self.writes.range(from.to_vec()..after(prefix)).peekable();
-        let range = in_space(self.space, from)..after(&in_space(self.space, prefix));
-        for pair in self.index.range(range) {
+        let mut start = in_space(self.space, from);
+        // To yield a key, fjall walks all its versions, of which a key that every batch rewrites has many. A scan that
+        // ends at the first written key therefore leaves that key out of the range.
+        if let Some((first, Some(written))) = pending.next_if(|(_, value)| value.is_some()) {
+            let mut bound = in_space(self.space, first);
+            if start < bound {
+                for pair in self.index.range(start..bound.clone()) {
+                    let (key, value) = pair?;
+                    if visit(&key[4..], &value)?.is_break() {
+                        return Ok(());
+                    }
+                }
+            }
+            if visit(first, written)?.is_break() {
+                return Ok(());
+            }
+            bound.push(0);
+            start = bound;
+        }
+        for pair in self.index.range(start..after(&in_space(self.space, prefix))) {
             let (key, value) = pair?;
             let key = &key[4..];
             while let Some((newer, value)) = pending.next_if(|(newer, _)| newer.as_slice() < key) {
@@ -288,5 +306,47 @@ impl View for Txn<'_> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each of three keys is stored or not, and is untouched, written or removed.
+    #[test]
+    fn a_scan_sees_the_writes_on_top_of_the_index() {
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), crate::DEFAULT_INDEX_CACHE).unwrap();
+        for case in 0..6u32.pow(3) {
+            let (mut stored, mut txn) = (Txn::new(&index, case + 1), Txn::new(&index, case + 1));
+            let mut expected = BTreeMap::new();
+            for number in 0..3u8 {
+                let (key, state) = (vec![7, 2 * number], case / 6u32.pow(number.into()) % 6);
+                if state >= 3 {
+                    stored.put(key.clone(), vec![0u8]);
+                    expected.insert(key.clone(), 0u8);
+                }
+                if state % 3 == 1 {
+                    txn.put(key.clone(), vec![1u8]);
+                    expected.insert(key, 1);
+                } else if state % 3 == 2 {
+                    expected.remove(&key);
+                    txn.remove(key);
+                }
+            }
+            index.commit(stored.into_batch().0).unwrap();
+            for (from, limit) in (0..6u8).flat_map(|from| (1..=3usize).map(move |limit| (from, limit))) {
+                let mut found = Vec::new();
+                txn.scan(&[7], &[7, from], &mut |key, value| {
+                    found.push((key.to_vec(), value[0]));
+                    Ok(if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+                })
+                .unwrap();
+                let wanted = expected.range(vec![7, from]..).take(limit);
+                let wanted: Vec<_> = wanted.map(|(key, value)| (key.clone(), *value)).collect();
+                assert_eq!(found, wanted, "case {case}, from {from}");
+            }
+        }
     }
 }
