@@ -225,6 +225,12 @@ impl<'a> Txn<'a> {
         self.undo.push((key, before));
     }
 
+    /// The first key from `from` on with this prefix that the transaction has written, unless it was removed.
+    pub(crate) fn first_written(&self, prefix: &[u8], from: &[u8]) -> Option<(&[u8], &[u8])> {
+        let (key, value) = self.writes.range(from.to_vec()..after(prefix)).next()?;
+        Some((key.as_slice(), value.as_deref()?))
+    }
+
     /// The state as it is now, for a reader that outlives the batch.
     pub(crate) fn freeze(&self) -> (SnapshotView<'static>, BTreeMap<Vec<u8>, Option<Value>>) {
         (

@@ -20,8 +20,15 @@ const PAGE_ENTRIES: usize = 128;
 
 /// The key and the entries of the page in which an entry belongs.
 fn page_of(txn: &Txn<'_>, list: &[u8], entry: &Entry) -> Result<(Vec<u8>, Vec<Entry>), StoreError> {
+    let from = [list, entry].concat();
+    // No other page has its bound between the first entry of a page and that page's bound.
+    if let Some((key, value)) = txn.first_written(list, &from)
+        && value.first_chunk::<ENTRY_BYTES>().is_some_and(|first| first <= entry)
+    {
+        return Ok((key.to_vec(), value.as_chunks::<ENTRY_BYTES>().0.to_vec()));
+    }
     let mut page = ([list, &[u8::MAX; ENTRY_BYTES]].concat(), Vec::new());
-    txn.scan(list, &[list, entry].concat(), &mut |key, value| {
+    txn.scan(list, &from, &mut |key, value| {
         page = (key.to_vec(), value.as_chunks::<ENTRY_BYTES>().0.to_vec());
         Ok(ControlFlow::Break(()))
     })?;
