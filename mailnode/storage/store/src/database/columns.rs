@@ -45,7 +45,7 @@ pub(crate) fn scan(
         next = end + 1;
         if column.is_empty() {
             // A gap may be millions of UIDs wide.
-            let Some(pair) = snapshot.range(key_of(next)..keys::after(prefix)).next() else { break };
+            let Some(pair) = snapshot.range(key_of(next)..keys::after(&key_of(last))).next() else { break };
             next = uid_of(&pair?.0)?.0;
         }
     }

@@ -55,7 +55,11 @@ pub(crate) trait View {
         {
             return columns::scan(&snapshot, &in_space(space, prefix), uids, visit);
         }
-        self.scan(prefix, &[prefix, &first.to_be_bytes()].concat(), &mut |key, value| {
+        // The longest prefix of the range, so that the search for a missing last UID does not cross all tombstones
+        // that follow it.
+        let from = [prefix, &first.to_be_bytes()].concat();
+        let shared = prefix.len() + (first ^ last).leading_zeros() as usize / 8;
+        self.scan(&from[..shared], &from, &mut |key, value| {
             let uid = uid_of(key)?;
             let ends = uid.0 > last || visit(uid, value)?.is_break() || uid.0 == last;
             Ok(if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
