@@ -19,6 +19,7 @@ use crate::{
         folders::{Folder, Mailbox},
         message_reader::MessageReader,
     },
+    queries::answers,
     uids::{self, Holes},
 };
 
@@ -320,7 +321,7 @@ impl Mailbox<'_, '_> {
         at_most: usize,
     ) -> Result<Vec<(Uid, Message)>, Stop> {
         let mut found = Vec::new();
-        MessageReader::new(&*self.txn, self.id, folder).scan(Uid(0), |uid, message| {
+        MessageReader::new(&*self.txn, self.id, folder).scan(self.scan_start(folder)?, |uid, message| {
             if found.len() == at_most {
                 return Ok(ControlFlow::Break(()));
             }
@@ -330,11 +331,23 @@ impl Mailbox<'_, '_> {
         Ok(found)
     }
 
+    /// A UID below which the folder has no message. A large removal takes many commands, and each would otherwise cross
+    /// the tombstones of all earlier ones.
+    fn scan_start(&self, folder: FolderId) -> Result<Uid, Stop> {
+        let folder = self.folder(folder)?;
+        if (folder.state.vanished as usize) < MAX_EXPUNGED {
+            return Ok(Uid(0));
+        }
+        let in_use = answers::uids_from(&*self.txn, self.id, &folder, Uid(0))?.ranges()?;
+        Ok(in_use.first().map_or(Uid(0), |(first, _)| *first))
+    }
+
     /// Messages with `\Deleted`, the lowest UIDs first, at most [`MAX_EXPUNGED`].
     fn marked(&self, folder: FolderId) -> Result<Vec<(Uid, Message)>, Stop> {
         let prefix = keys::folder(keys::MARKED, self.id, folder);
+        let from = keys::by_uid(keys::MARKED, self.id, folder, self.scan_start(folder)?);
         let mut uids = Vec::new();
-        self.txn.scan(&prefix, &prefix, &mut |key, _| {
+        self.txn.scan(&prefix, &from, &mut |key, _| {
             uids.extend(keys::last_uid(key));
             Ok(if uids.len() < MAX_EXPUNGED { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
