@@ -101,10 +101,10 @@ pub(crate) struct IndexCache {
 
 /// Whether a key, with its space, is of a kind that most commands of a mailbox read.
 pub(crate) fn is_cached_record(key: &[u8]) -> bool {
-    use keys::{DEMOTION, DESK_RECORD, EMAIL_HISTORY, FOLDER, FOLDER_NAME, HEAD, RESIDENCE};
+    use keys::{DEMOTION, DESK_RECORD, EMAIL_HISTORY, FOLDER, FOLDER_NAME, HEAD, PROPOSER, RESIDENCE};
     matches!(
         key.get(4),
-        Some(&(HEAD | FOLDER | FOLDER_NAME | RESIDENCE | EMAIL_HISTORY | DESK_RECORD | DEMOTION))
+        Some(&(HEAD | FOLDER | FOLDER_NAME | RESIDENCE | EMAIL_HISTORY | DESK_RECORD | DEMOTION | PROPOSER))
     )
 }
 
