@@ -63,7 +63,7 @@ pub(crate) fn value(field: &Field<'_>) -> String {
 
 /// Length of the first line with its end; 0 only for nothing.
 fn line_len(bytes: &[u8]) -> usize {
-    bytes.iter().position(|b| *b == b'\n').map_or(bytes.len(), |at| at + 1)
+    memchr::memchr(b'\n', bytes).map_or(bytes.len(), |at| at + 1)
 }
 
 fn field_name(line: &[u8]) -> Option<&[u8]> {
