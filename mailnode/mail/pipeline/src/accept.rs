@@ -121,7 +121,7 @@ impl Pipeline {
         {
             return Ok(Accepted::Discarded(id));
         }
-        let assessment = self.assess(id, &envelope, &mut body, assessment).await?;
+        let assessment = self.assess(id, &envelope, &body, assessment).await?;
         let assessed = Assessed::new(assessment, envelope.reverse_path.as_ref(), &body);
         let results = results + &self.admit(&envelope, &assessed, hop.must_keep)?;
         self.complete_parameters(&mut parameters, &envelope, (&results, &assessed), &body);

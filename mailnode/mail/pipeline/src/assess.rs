@@ -4,25 +4,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorumail_events::Filtered;
-use quorumail_screening::{Assessment, assessment::without_assessment};
+use quorumail_screening::Assessment;
 use quorumail_store::QueueId;
 
 use crate::{Envelope, Pipeline, Rejection, rejection::unavailable};
 
 impl Pipeline {
-    /// Adds the results of all checks to `assessment`, which has those of sender authentication. A filter may change
-    /// `body`.
+    /// Adds the results of all checks to `assessment`, which has those of sender authentication.
     pub(crate) async fn assess(
         &self,
         id: QueueId,
         envelope: &Envelope,
-        body: &mut Bytes,
+        body: &Bytes,
         mut assessment: Assessment,
     ) -> Result<Assessment, Rejection> {
         assessment.external = envelope.user.is_none();
         self.check_block_lists(id, envelope, &mut assessment).await;
-        // A filter may have added the field.
-        *body = without_assessment(body);
         assessment.blocked_attachment = self.blocked_attachment(id, body).await?;
         Ok(assessment)
     }

@@ -7,7 +7,7 @@ use quorumail_access::groups;
 use quorumail_events::Filtered;
 use quorumail_filter::{Action, Error, OnFailure, Outcome, Selection, Session, SmtpReply};
 use quorumail_message::{Address, headers};
-use quorumail_screening::{Assessment, Verdict};
+use quorumail_screening::{Assessment, Verdict, assessment::without_assessment};
 use quorumail_store::QueueId;
 
 use crate::{Envelope, Origin, Pipeline, Rejection, probe, rejection::reject};
@@ -60,7 +60,8 @@ impl Pipeline {
             });
         } else if report.message.as_ptr_range() != body.as_ptr_range() {
             envelope.eight_bit |= !report.message.is_ascii();
-            *body = report.message;
+            // A filter may have added the field.
+            *body = without_assessment(&report.message);
         }
         judge(&report.outcomes, assessment)
     }
