@@ -148,16 +148,25 @@ pub(crate) fn prepend_octets(top: &[u8], message: &[u8]) -> Bytes {
 
 /// The message without its Bcc and Resent-Bcc fields (RFC 5322 3.6.3). All other octets are unchanged.
 pub fn without_bcc(message: &Bytes) -> Bytes {
-    let is_blind = |field: &Field<'_>| field.is("Bcc") || field.is("Resent-Bcc");
-    if !fields(message).any(|field| is_blind(&field)) {
+    without_fields(message, |field| field.is("Bcc") || field.is("Resent-Bcc"))
+}
+
+/// The message without the fields that `is_removed` selects. All other octets are unchanged, and are copied only if
+/// there is such a field.
+pub fn without_fields(message: &Bytes, is_removed: impl Fn(&Field<'_>) -> bool) -> Bytes {
+    let (mut kept, mut start, mut at) = (Vec::new(), 0, 0);
+    for field in fields(message) {
+        if is_removed(&field) {
+            kept.push(&message[start..at]);
+            start = at + field.raw.len();
+        }
+        at += field.raw.len();
+    }
+    if kept.is_empty() {
         return message.clone();
     }
-    let mut kept = Vec::with_capacity(message.len());
-    for field in fields(message).filter(|field| !is_blind(field)) {
-        kept.extend_from_slice(field.raw);
-    }
-    kept.extend_from_slice(&message[header_section(message).len()..]);
-    kept.into()
+    kept.push(&message[start..]);
+    kept.concat().into()
 }
 
 /// Turns a leading mbox separator (RFC 4155), which would hide the header section behind it, into an X-Mailbox-Line

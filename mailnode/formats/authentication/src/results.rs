@@ -208,23 +208,13 @@ fn value(text: &str) -> String {
 /// The message without the Authentication-Results fields that claim to be ours: only this host may write them. RFC 8601
 /// 5.
 pub fn without_forged(message: &Bytes, authserv_id: &str) -> Bytes {
-    let is_forged = |field: &Field<'_>| {
-        field.is("Authentication-Results")
-            && id_of(field.raw).is_some_and(|id| id.eq_ignore_ascii_case(authserv_id.as_bytes()))
-    };
-    if !headers::fields(message).any(|field| is_forged(&field)) {
-        return message.clone();
-    }
-    let mut kept = Vec::with_capacity(message.len());
-    let mut header = 0;
-    for field in headers::fields(message) {
-        header += field.raw.len();
-        if !is_forged(&field) {
-            kept.extend_from_slice(field.raw);
-        }
-    }
-    kept.extend_from_slice(&message[header..]);
-    kept.into()
+    headers::without_fields(message, |field| is_forged(field, authserv_id))
+}
+
+/// Whether [`without_forged`] removes the field.
+pub fn is_forged(field: &Field<'_>, authserv_id: &str) -> bool {
+    field.is("Authentication-Results")
+        && id_of(field.raw).is_some_and(|id| id.eq_ignore_ascii_case(authserv_id.as_bytes()))
 }
 
 /// The authserv-id of a field: the first word after comments and white space.

@@ -32,11 +32,5 @@ pub fn explanation(message: &[u8]) -> &'static str {
 
 /// The message without the field.
 pub fn unmarked(message: &Bytes) -> Bytes {
-    if !is_marked(message) {
-        return message.clone();
-    }
-    let mut parts: Vec<&[u8]> =
-        headers::fields(message).filter(|f| !f.is(FIELD)).map(|field| field.raw).collect();
-    parts.push(&message[headers::header_section(message).len()..]);
-    parts.concat().into()
+    headers::without_fields(message, |field| field.is(FIELD))
 }

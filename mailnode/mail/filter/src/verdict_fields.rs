@@ -19,15 +19,7 @@ pub(crate) fn is_verdict(name: &[u8]) -> bool {
 
 /// The message without verdict fields. All other octets are unchanged.
 pub(crate) fn without_verdicts(message: &Bytes) -> Bytes {
-    if !headers::fields(message).any(|field| is_verdict(field.name)) {
-        return message.clone();
-    }
-    let mut kept = Vec::with_capacity(message.len());
-    for field in headers::fields(message).filter(|field| !is_verdict(field.name)) {
-        kept.extend_from_slice(field.raw);
-    }
-    kept.extend_from_slice(&message[headers::header_section(message).len()..]);
-    kept.into()
+    headers::without_fields(message, |field| is_verdict(field.name))
 }
 
 /// The fields with which SpamAssassin reports a score, and which mail programs' rules therefore expect.

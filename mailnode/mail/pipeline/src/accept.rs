@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 use quorumail_access::groups::{self, CommandFailure};
 use quorumail_authentication::{self as authentication, results, suspect};
 use quorumail_message::{Address, MailParameters, Received, headers};
-use quorumail_screening::{Assessment, Verdict, assessment::without_assessment};
+use quorumail_screening::{Assessment, Verdict, assessment::FIELD as ASSESSMENT_FIELD};
 use quorumail_store::{
     Directory, MailboxRecord, Op, Operation, OriginKind, QueueEntry, QueueId, QueueOrigin, QueueRecipient,
     Refusal, Resolution, Timestamp,
@@ -105,8 +105,9 @@ impl Pipeline {
             return Err(reject(554, "5.4.6", "routing loop detected"));
         }
         // RFC 8601 5: what only we may write is taken out of all mail, of our own people as well.
-        body = results::without_forged(&body, self.hostname.as_str());
-        body = without_assessment(&body);
+        body = headers::without_fields(&body, |field| {
+            field.is(ASSESSMENT_FIELD) || results::is_forged(field, self.hostname.as_str())
+        });
         if let Some(user) = &envelope.user {
             send_as::check_from(&self.groups.directory(), user, &body)?;
         }

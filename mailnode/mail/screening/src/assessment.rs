@@ -205,13 +205,7 @@ impl Assessment {
 
 /// The message without assessment fields. All other octets are unchanged.
 pub fn without_assessment(message: &Bytes) -> Bytes {
-    if !headers::has_field(message, FIELD) {
-        return message.clone();
-    }
-    let mut parts: Vec<&[u8]> =
-        headers::fields(message).filter(|field| !field.is(FIELD)).map(|field| field.raw).collect();
-    parts.push(&message[headers::header_section(message).len()..]);
-    parts.concat().into()
+    headers::without_fields(message, |field| field.is(FIELD))
 }
 
 fn push_score(scores: &mut Vec<Contribution>, source: &str, points: f64) {
