@@ -34,9 +34,17 @@ pub fn thread_id(header: &[u8]) -> String {
 /// if the header does not end within `start`.
 pub fn reply_ids(start: &[u8]) -> Option<(String, String)> {
     let header = &start[..mime::header_end(start)?];
-    let first = |name: &str| first_message_id(&mime::field(header, name)?);
-    let ancestor = first("References").or_else(|| first("In-Reply-To"))?;
-    Some((id('T', &[first("Message-ID").as_deref().unwrap_or(header)]), id('T', &[ancestor.as_slice()])))
+    let mut found: [Option<&[u8]>; 3] = [None; 3];
+    for (name, whole) in mime::fields(header) {
+        let names: [&[u8]; 3] = [b"References", b"In-Reply-To", b"Message-ID"];
+        if let Some(at) = names.iter().position(|wanted| name.eq_ignore_ascii_case(wanted)) {
+            found[at] = found[at].or(Some(whole));
+        }
+    }
+    let [references, in_reply_to, own] = found;
+    let first = |whole: Option<&[u8]>| first_message_id(&mime::value(whole?));
+    let ancestor = first(references).or_else(|| first(in_reply_to))?;
+    Some((id('T', &[first(own).as_deref().unwrap_or(header)]), id('T', &[ancestor.as_slice()])))
 }
 
 /// The MAILBOXID of a folder.
