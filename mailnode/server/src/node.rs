@@ -93,7 +93,11 @@ use crate::{
     portal::{Pages, PortalParts, UserRoutes},
     reports::Reporting,
     services::{self, Services},
-    sizing::{Sizing, runtime::Sizer},
+    sizing::{
+        Sizing,
+        journal_space::JournalSpace,
+        runtime::{Sizer, volume_size},
+    },
     smtp::SmtpAdapter,
     standby::{self, Standby, StandbyService},
     trace::Trace,
@@ -169,6 +173,7 @@ fn bind(mut address: SocketAddr) -> anyhow::Result<TcpListener> {
 fn open_data(
     data: &DataDir,
     sizing: Sizing,
+    space: JournalSpace,
 ) -> anyhow::Result<(Journal, quorumail_consensus::RecoveredLog, Store)> {
     let index = data.index();
     std::fs::create_dir_all(&index).with_context(|| format!("failed to create {}", index.display()))?;
@@ -182,6 +187,7 @@ fn open_data(
     let bodies = Arc::new(JournalBodies::new(journal.clone(), command_index));
     let store = Store::open_with_cache(&index, bodies, sizing.index_cache)
         .map_err(|error| damaged_index(&index, error))?;
+    journal.limit_spare_segments(space.spare_segments).context("failed to delete a spare journal segment")?;
     store.digest_with(Arc::new(ImapDigests));
     Ok((journal, recovered, store))
 }
@@ -562,8 +568,8 @@ async fn start_groups(
 ) -> anyhow::Result<(Journal, Arc<Groups>)> {
     // Before anything is opened: what it refuses must be left as it is.
     let topology = topology::at_start(config, tls).await?;
-    let opening = Arc::clone(data);
-    let opened = tokio::task::spawn_blocking(move || open_data(&opening, sizing))
+    let (opening, space) = (Arc::clone(data), JournalSpace::new(volume_size(&config.data_dir)));
+    let opened = tokio::task::spawn_blocking(move || open_data(&opening, sizing, space))
         .await
         .context("failed to open the data directory")?;
     let (journal, mut recovered, store) = opened?;
@@ -572,7 +578,7 @@ async fn start_groups(
     let note_level = Box::new(move |level| identity.reach_level(level));
     let machine = Arc::new(Machine { store: store.clone(), note_level });
     let budget = memory::budget(config);
-    let settings = consensus_config(config, topology, data.level(), budget.plan());
+    let settings = consensus_config(config, topology, data.level(), budget.plan(), space);
     standby::load(standby, (&journal, &mut recovered, &store), &settings, tls).await?;
     let limit = crate::level_limit::read(&config.file);
     let consensus =
@@ -789,6 +795,7 @@ fn consensus_config(
     topology: Topology,
     level: u32,
     plan: Plan,
+    space: JournalSpace,
 ) -> quorumail_consensus::Config {
     let defaults = quorumail_consensus::Config::new(
         config.node(),
@@ -802,6 +809,7 @@ fn consensus_config(
         snapshot_bytes_per_second: config.snapshots.bytes_per_second,
         cache_bytes: plan.log_cache as u64,
         proposal_bytes: plan.proposals,
+        log_retention: quorumail_consensus::LogRetention { bytes: space.log_bytes, ..defaults.log_retention },
         levels: LEVELS,
         level,
         ..defaults

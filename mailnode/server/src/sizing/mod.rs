@@ -1,8 +1,9 @@
 //! Derives a node's cache sizes, connection limits and background rates from its memory, its volume and its limit on
 //! open files. [`Sizing::new`] is a pure function; [`runtime`] observes its inputs and applies the result.
 //!
-//! No derived value is below the default of its crate, and up to 2 GiB of memory and 512 GiB of disk all equal it.
+//! No value of a [`Sizing`] is below its crate's default, and up to 2 GiB of memory and 512 GiB of disk all equal it.
 
+pub(crate) mod journal_space;
 pub(crate) mod runtime;
 #[cfg(test)]
 mod tests;

@@ -117,7 +117,7 @@ fn log(resources: Resources, sizing: &Sizing) {
 }
 
 /// 0 if it cannot be determined, which [`Disk`] logs.
-fn volume_size(dir: &Path) -> u64 {
+pub(crate) fn volume_size(dir: &Path) -> u64 {
     nix::sys::statvfs::statvfs(dir).map_or(0, |found| found.fragment_size().saturating_mul(found.blocks()))
 }
 

@@ -41,6 +41,8 @@ pub(crate) struct State {
     pub(crate) kept_bytes: u64,
     /// Names of the files that can be reused.
     pub(crate) pool: Vec<String>,
+    /// The limit of `pool`.
+    max_pool: usize,
     pub(crate) floor: u64,
     /// Never repeats within a process, so that a stale position finds nothing rather than another body.
     next_kept: u64,
@@ -97,7 +99,8 @@ impl Catalog {
         let waiting = pool.iter().filter_map(|file| segment::number_of_free(file));
         let newest = segments.keys().copied().chain(waiting).max().unwrap_or(0);
         let next_kept = segment::FIRST_KEPT.max(newest + 1);
-        let mut state = State { pool, floor, next_kept, salts: Some(salts), ..State::default() };
+        let mut state =
+            State { pool, max_pool: POOL_SEGMENTS, floor, next_kept, salts: Some(salts), ..State::default() };
         for (number, known) in segments {
             state.insert(number, known);
         }
@@ -165,7 +168,7 @@ impl Catalog {
         let (pooled, bytes) = {
             let mut state = self.state.lock();
             let bytes = state.remove(number);
-            (bytes == self.segment_bytes && state.pool.len() < POOL_SEGMENTS, bytes)
+            (bytes == self.segment_bytes && state.pool.len() < state.max_pool, bytes)
         };
         match self.disk.remove(&segment::index_name(number)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -186,6 +189,17 @@ impl Catalog {
         }
         tracing::debug!(segment = name, bytes, pooled, "a segment was retired");
         Ok(())
+    }
+
+    /// Changes the limit of the pool, and deletes the files beyond it.
+    pub(crate) fn limit_pool(&self, segments: usize) -> io::Result<()> {
+        let excess = {
+            let mut state = self.state.lock();
+            state.max_pool = segments.min(POOL_SEGMENTS);
+            let kept = state.pool.len().min(segments);
+            state.pool.split_off(kept)
+        };
+        excess.iter().try_for_each(|name| self.disk.remove(name))
     }
 
     /// Raises the floor durably. A value at or below the current floor changes nothing.

@@ -358,6 +358,15 @@ impl Journal {
         self.shared.reader.set_caches(caches);
     }
 
+    /// Keeps at most this many files of retired segments for reuse, and deletes the others. The default and the maximum
+    /// is 8. Blocking I/O.
+    ///
+    /// # Errors
+    /// When a file cannot be deleted.
+    pub fn limit_spare_segments(&self, segments: usize) -> std::io::Result<()> {
+        self.shared.catalog.limit_pool(segments)
+    }
+
     /// The number and length in bytes of each sealed segment, in the order of [`Journal::segments`]. No I/O.
     pub fn sealed_segments(&self) -> Vec<(u64, u64)> {
         let state = self.shared.catalog.state.lock();

@@ -381,6 +381,29 @@ fn segments_below_the_floor_are_listed_recycled_and_written_over() {
 }
 
 #[test]
+fn spare_segments_beyond_the_limit_are_deleted() {
+    let dir = TempDir::new().unwrap();
+    let options = small(&dir);
+    let journal = open(&options);
+    let positions = journal.append((0..10u8).map(|i| record(1, &[i; 3000])).collect(), || {});
+    journal.flush();
+    journal.set_floor(positions[9].segment).unwrap();
+    let spare = || {
+        let names = std::fs::read_dir(&options.dir).unwrap().map(|entry| entry.unwrap().file_name());
+        (
+            names.filter(|name| name.to_string_lossy().ends_with(".free")).count(),
+            journal.stats().free_segments,
+        )
+    };
+    (1..=4).for_each(|segment| journal.recycle(segment).unwrap());
+    assert_eq!(spare(), (4, 4));
+    journal.limit_spare_segments(2).unwrap();
+    assert_eq!(spare(), (2, 2));
+    journal.recycle(5).unwrap();
+    assert_eq!(spare(), (2, 2));
+}
+
+#[test]
 fn totals_and_sealed_segments_agree_with_the_full_list_through_recycling_and_a_restart() {
     let check = |journal: &Journal| {
         let (segments, stats) = (journal.segments().unwrap(), journal.stats());
