@@ -171,7 +171,7 @@ class Site(Dev):
         return [metric(self.node(node), f"quorumail_{name}") or 0 for node in sorted(self.nodes)]
 
     def corrupt(self, subject: str) -> None:
-        """Overwrites a byte of a message in every node's journal."""
+        """Overwrites a byte of a message in every node's journal. The message must be too short to be compressed."""
         wanted, places = f"Subject: {subject}".encode(), 0
         for path in self.data.glob("node-*/data/journal/*"):
             with path.open("r+b") as file:

@@ -439,7 +439,9 @@ def test_an_update_that_stops_half_way_and_disks_that_are_slow_or_rot_fire_and_r
         fires("VersionsDiffer", False)
 
         # Read where it lies: what is rotten on all disks cannot be mended by the mailnodes.
-        mail.send(dev.node(1)["smtp"], mail.message("a@elsewhere.example", "alice@example.org", "hello", token="the words that rot"))
+        # Too short to be compressed.
+        short = mail.message("a@elsewhere.example", "alice@example.org", "hello", 100, token="the words that rot")
+        mail.send(dev.node(1)["smtp"], short)
         mend = rot(dev, b"the words that rot")
         client = mail.login(dev.node(0)["imaps"], "alice@example.org", "a password")
         client.select()

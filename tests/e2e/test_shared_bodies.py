@@ -16,6 +16,8 @@ from dev import Dev, people
 from test_backup import archiving, complete
 
 PASSWORD, PARTITIONS, SIZE = "a password", 3, 200_000
+# What a body of SIZE bytes of base64 takes when it is compressed, rounded up.
+STORED = SIZE * 4 // 5
 NAMES = [f"user{number}" for number in range(50)]
 ADDRESSES = [f"{name}@example.org" for name in NAMES]
 LIST = {"address": "all@example.org", "posting": "Anyone", "members": [{"address": each} for each in ADDRESSES]}
@@ -25,7 +27,7 @@ LIST = {"address": "all@example.org", "posting": "Anyone", "members": [{"address
 def cluster(directory, nodes, names, *more):
     manifests = [manifest("MailCluster", "dev", {"nodes": nodes, "partitions": PARTITIONS}), *more]
     with Dev(directory, {"cluster.yaml": documents(manifests), "people.yaml": people(names)}, nodes=nodes) as dev:
-        mail.wait_for(lambda: all(metric(dev, "quorumail_format_level", node) >= 3 for node in range(nodes)), within=60)
+        mail.wait_for(lambda: all(metric(dev, "quorumail_format_level", node) >= 5 for node in range(nodes)), within=60)
         yield dev
 
 
@@ -76,7 +78,7 @@ def test_fifty_mailboxes_take_about_one_body_for_each_partition(dev, recipients)
     assert_delivered(dev, message, text, ADDRESSES[::7])
     # One more body is the queue's, and 50 recipients' own header fields are less than another.
     written = metric(dev, "quorumail_journal_bytes_total") - before
-    assert PARTITIONS * SIZE < written < (PARTITIONS + 2) * SIZE, written
+    assert PARTITIONS * STORED < written < (PARTITIONS + 2) * STORED, written
 
 
 def test_a_node_that_dies_during_the_deliveries_loses_and_repeats_nothing(tmp_path):

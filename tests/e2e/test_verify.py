@@ -10,6 +10,9 @@ import pytest
 import mail
 from sites import ALICE, BOB, TIMEOUT, damage, objects, seconds
 
+# The size of a message that is stored uncompressed, so that `corrupt` finds it.
+SHORT = 100
+
 
 def results(copies):
     return {name: copy["result"] for name, copy in copies.items()}
@@ -172,10 +175,10 @@ def test_a_mistyped_or_second_repository_leaves_no_problem_and_a_dead_archive_do
 @pytest.mark.long
 def test_mail_that_is_corrupt_on_all_replicas_differs_until_the_repository_repairs_it(sites):
     primary = sites.primary()
-    primary.deliver("backed-up")
+    primary.deliver("backed-up", size=SHORT)
     sites.bucket.backup(primary)
     primary.start_archive()
-    primary.deliver("archived")
+    primary.deliver("archived", size=SHORT)
     mail.wait_for(lambda: len(primary.tokens()) == 2, what="the deliveries")
     primary.wait_archived()
     before = primary.contents()
@@ -197,7 +200,7 @@ def test_mail_that_is_corrupt_on_all_replicas_differs_until_the_repository_repai
 @pytest.mark.long
 def test_a_message_without_any_intact_copy_does_not_stop_the_backup_of_the_others(sites):
     primary = sites.primary()
-    primary.deliver("corrupt")
+    primary.deliver("corrupt", size=SHORT)
     primary.deliver("intact", to=BOB)
     mail.wait_for(lambda: primary.tokens() and primary.contents(BOB)["INBOX"][1], what="the deliveries")
     primary.corrupt("corrupt")
@@ -216,7 +219,7 @@ def test_a_standby_repairs_its_corrupt_mail_and_the_old_primary_learns_of_the_pr
     primary.start_archive()
     standby = sites.standby()
     standby.wait_until("following")
-    primary.deliver("archived")
+    primary.deliver("archived", size=SHORT)
     mail.wait_for(primary.tokens, what="the delivery")
     standby.catch_up()
     standby.corrupt("archived")

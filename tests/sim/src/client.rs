@@ -9,9 +9,9 @@ use bytes::Bytes;
 use quorumail_consensus::{FIRST_LEVEL, GroupId, ProposeError};
 use quorumail_message::{Address, Domain};
 use quorumail_store::{
-    Applied, Command, CommandId, DomainRecord, FolderId, FolderInfo, MailboxId, MailboxRecord, MessageMeta,
-    ModSeq, Octets, Op, Outcome, PartitionId, Query, QueueClass, QueueEntry, QueueId, QueueRecipient, Quota,
-    Refusal, Reply, StoreFlags, Timestamp, Uid, decode_outcome,
+    Applied, CommandId, DomainRecord, FolderId, FolderInfo, MailboxId, MailboxRecord, MessageMeta, ModSeq,
+    Octets, Op, Outcome, PartitionId, Proposal, Query, QueueClass, QueueEntry, QueueId, QueueRecipient,
+    Quota, Refusal, Reply, StoreFlags, Timestamp, Uid, decode_outcome,
 };
 use tokio::time::sleep;
 
@@ -158,7 +158,8 @@ impl Client {
         let id = CommandId(u128::from(self.number) << 64 | u128::from(self.next));
         self.world.checker.sent(id);
         let level = self.world.running().iter().map(|node| node.consensus.level()).max();
-        Command { id, at: self.world.clock(), op, body }.encode_at(level.unwrap_or(FIRST_LEVEL))
+        let proposal = Proposal::new(id, self.world.clock(), op.into(), body);
+        proposal.encode_compressed(level.unwrap_or(FIRST_LEVEL)).expect("every level has the base operations")
     }
 
     /// Proposes until the outcome is known. A command for the mailbox follows it to its partition, with the same id.

@@ -26,16 +26,21 @@ pub(crate) struct KnownFolder {
     pub(crate) mod_seq: ModSeq,
 }
 
-/// The body of the message with this tag: its length and content follow from the tag.
+/// The body of the message with this tag: its length and content follow from the tag. The longer ones are compressed,
+/// to about half.
 pub(crate) fn body(tag: u64) -> Bytes {
     let len = match tag % 23 {
         0 => 30_000,
-        1..5 => 2_000,
+        1..4 => 3_000,
+        4 => 1_500,
         _ => 40,
     } + (tag % 37) as usize;
     let mut body = format!("Subject: {tag}\r\n\r\n").into_bytes();
-    let fill = (tag % 26) as u8 + b'a';
-    body.resize(body.len() + len, fill);
+    let mut state = tag;
+    body.resize_with(body.len() + len, || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        b'a' + (state >> 60) as u8
+    });
     body.into()
 }
 

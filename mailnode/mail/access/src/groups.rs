@@ -11,12 +11,12 @@ use std::{
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::BoxFuture};
-use quorumail_consensus::{Consensus, GroupId, ProposeError};
+use quorumail_consensus::{Consensus, GroupId, ProposeError, offload};
 use quorumail_memory::Budget;
 use quorumail_store::{
-    ACCOUNTS_LEVEL, Applied, Command, CommandId, Directory, Founding, Op, Operation, PartitionId, Proposal,
-    Query, QueueClass, QueueId, RESTORING_LEVEL, Refusal, Reply, Store, TAGGED_LEVEL, Timestamp, UploadId,
-    decode_outcome, fetching_query,
+    ACCOUNTS_LEVEL, Applied, COMPRESSION_LEVEL, Command, CommandId, Directory, Founding, Op, Operation,
+    PartitionId, Proposal, Query, QueueClass, QueueId, RESTORING_LEVEL, Refusal, Reply, Store, TAGGED_LEVEL,
+    Timestamp, UploadId, compression, decode_outcome, fetching_query,
 };
 
 use crate::{empty_volumes::RecordedUid, read_scope};
@@ -307,7 +307,15 @@ impl Groups {
             let reason = format!("SMTP parameters need format level {TAGGED_LEVEL}; finish the upgrade");
             return Err(CommandFailure::Unavailable(reason));
         }
-        let Some(encoded) = command.encode_at(level) else {
+        // One frame takes a fraction of a millisecond. More would hold up the other tasks of this thread.
+        let encoded = if level >= COMPRESSION_LEVEL && command.body.len() > compression::FRAME_BYTES {
+            let command = Box::new(command.clone());
+            let encoded = offload(move || command.encode_compressed(level)).await;
+            encoded.map_err(|error| CommandFailure::Unavailable(error.to_string()))?
+        } else {
+            command.encode_compressed(level)
+        };
+        let Some(encoded) = encoded else {
             let needed = ACCOUNTS_LEVEL.max(level + 1);
             let reason = format!("this change needs format level {needed}; finish the upgrade");
             return Err(CommandFailure::Unavailable(reason));

@@ -626,7 +626,7 @@ impl Rounds<'_> {
             for index in log.covers.clone() {
                 let command = commands.next_if(|(at, _)| *at == index).map(|(_, command)| command);
                 // What is no command of ours was refused when it was applied, and is when it is applied again.
-                let at = command.as_ref().and_then(|bytes| Some(Proposal::decode(bytes).ok()?.at));
+                let at = command.as_ref().and_then(|bytes| Proposal::time_of(bytes).ok());
                 run.push(index, command.as_deref().map(|bytes| (at.unwrap_or(Timestamp(0)), bytes)))?;
             }
             next = log.covers.end;

@@ -173,13 +173,14 @@ async fn rot_in_a_sealed_segment_is_found_and_repaired_and_the_log_leaves_it_beh
     cluster.accounts(0, &["alice"]).await;
     send(&cluster, &text(1)).await;
     send(&cluster, &text(2)).await;
-    // So much that the first segment is full, of 64 MiB.
-    let line = format!("{}\r\n", "x".repeat(76));
-    for number in 3..=5 {
-        send(&cluster, &format!("{}{}", text(number), line.repeat((23 << 20) / line.len()))).await;
+    // Enough to fill the first segment of 64 MiB. No line repeats within a frame, so compression saves under a quarter.
+    let line = || (0..76).map(|_| char::from(rand::random_range(b'0'..=b'z'))).collect::<String>() + "\r\n";
+    let lines: String = std::iter::repeat_with(line).take(1000).collect();
+    for number in 3..=6 {
+        send(&cluster, &format!("{}{}", text(number), lines.repeat((23 << 20) / lines.len()))).await;
     }
     for node in 0..3 {
-        assert_readable(&cluster, node, 5).await;
+        assert_readable(&cluster, node, 6).await;
     }
 
     // While it runs: found, fetched from another node, and the log needs the segment no more.
@@ -199,11 +200,11 @@ async fn rot_in_a_sealed_segment_is_found_and_repaired_and_the_log_leaves_it_beh
     cluster.spawn(1);
     cluster.wait_ready(1).await;
     until(&cluster, 1, "quorumail_repairs_total{kind=\"body\"} 1").await;
-    for number in 1..=5 {
+    for number in 1..=6 {
         assert_readable(&cluster, 1, number).await;
     }
     let metrics = cluster.get(1, "/metrics").await.unwrap().1;
     assert!(metrics.contains("quorumail_scrub_last_pass_age_seconds"), "{metrics}");
-    send(&cluster, &text(6)).await;
-    assert_readable(&cluster, 1, 6).await;
+    send(&cluster, &text(7)).await;
+    assert_readable(&cluster, 1, 7).await;
 }

@@ -10,7 +10,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, stream};
 use quorumail_journal::Position;
-use quorumail_store::{Bodies, BodyRef};
+use quorumail_store::BodyRef;
 use tokio::sync::mpsc;
 
 use crate::{
@@ -108,7 +108,7 @@ impl ReadAhead {
 
     fn read_single(&self, place: BodyRef) -> Result<Bytes, Unread> {
         let begun = Instant::now();
-        self.bodies.read(place, None).map_err(|reason| match begun.elapsed() >= STALL_TIMEOUT {
+        place.read_from(&*self.bodies, None).map_err(|reason| match begun.elapsed() >= STALL_TIMEOUT {
             true => Unread::Stopped(reason),
             false => Unread::Lost(reason),
         })

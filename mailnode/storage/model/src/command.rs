@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::{COMMAND_FORMAT, CommandId, KNOWN_LEVELS, Op, TAGGED_LEVEL, Timestamp, legacy, tagged};
+use crate::{
+    COMMAND_FORMAT, COMPRESSION_LEVEL, CommandId, KNOWN_LEVELS, Op, TAGGED_LEVEL, Timestamp, compression,
+    legacy, tagged,
+};
 
 /// The first byte of a command with tagged fields at [`TAGGED_LEVEL`]. Each later level has the next byte.
 pub const TAGGED_COMMAND_FORMAT: u8 = 16;
@@ -92,7 +95,13 @@ impl Command {
         bytes.first().is_some_and(|format| *format >= legacy::KEEPS_DELETED)
     }
 
-    /// Reads a command in either encoding. The body is a slice of `bytes`: it starts at `bytes.len() - body.len()`.
+    /// The length of the body at the end of an encoded command. It is below that of the decoded body if, and only if,
+    /// the body is [compressed](compression).
+    pub fn stored_body_len(bytes: &[u8]) -> usize {
+        head(bytes).map_or(0, |head| bytes.len() - PREFIX_BYTES - head.len())
+    }
+
+    /// Reads a command in either encoding. A compressed body is decompressed; any other is a slice of `bytes`.
     ///
     /// Unknown fields are skipped. [`tagged::RecordSource`] gives the directory records with those fields.
     /// Fails for an operation that is no [`Op`]; [`Proposal::decode`](crate::Proposal::decode) reads those too.
@@ -103,7 +112,7 @@ impl Command {
             format => return Err(CommandError::Format(format)),
         };
         let head = head(bytes)?;
-        decode_head(head, bytes.slice(PREFIX_BYTES + head.len()..))
+        decode_head(head, body(bytes, head)?)
     }
 }
 
@@ -115,6 +124,18 @@ pub(crate) fn tagged_format(level: u32) -> u8 {
 pub(crate) fn frame(format: u8, head: &[u8], body: &[u8]) -> Bytes {
     let head_len = u32::try_from(head.len()).expect("a command head is far below 4 GiB");
     [&[format][..], &head_len.to_le_bytes(), head, body].concat().into()
+}
+
+/// The body of an encoded command with this head, decompressed if necessary.
+pub(crate) fn body(command: &Bytes, head: &[u8]) -> Result<Bytes, CommandError> {
+    let stored = command.slice(PREFIX_BYTES + head.len()..);
+    if Command::level(command) < COMPRESSION_LEVEL {
+        return Ok(stored);
+    }
+    match tagged::plain_len(head)? {
+        0 => Ok(stored),
+        len => compression::decompress(&stored, len).map_err(|_| CommandError::Malformed),
+    }
 }
 
 /// The head of an encoded command.

@@ -21,5 +21,7 @@ pub const MAILBOX_DATA_LEVEL: u32 = TAGGED_LEVEL;
 pub const ACCOUNTS_LEVEL: u32 = 4;
 /// From this level on, bodies have hashes, and each group records the identity of its history.
 pub const HISTORY_LEVEL: u32 = 5;
+/// From this level on, bodies may be [compressed](crate::compression) in commands, journals and snapshots.
+pub const COMPRESSION_LEVEL: u32 = HISTORY_LEVEL;
 /// The levels that this version reads and writes.
 pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=HISTORY_LEVEL;

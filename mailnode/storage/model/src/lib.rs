@@ -5,6 +5,7 @@
 
 mod auto_reply;
 mod command;
+pub mod compression;
 mod credentials;
 mod desk;
 mod edits;
@@ -70,8 +71,8 @@ pub use history::{BodyHash, HashedBody, HistoryStep, MAX_HASHED_BODIES, MAX_RESE
 pub use legacy::COMMAND_FORMAT;
 pub use legacy_route::LegacyRoute;
 pub use levels::{
-    ACCOUNTS_LEVEL, FORWARDING_LEVEL, HISTORY_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL, RESTORING_LEVEL,
-    RETIRING_LEVEL, TAGGED_LEVEL,
+    ACCOUNTS_LEVEL, COMPRESSION_LEVEL, FORWARDING_LEVEL, HISTORY_LEVEL, KNOWN_LEVELS, MAILBOX_DATA_LEVEL,
+    RESTORING_LEVEL, RETIRING_LEVEL, TAGGED_LEVEL,
 };
 pub use limits::{
     BOUNCE_MEMORY_MILLIS, MAX_APPENDED, MAX_DKIM_KEYS, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_FORWARDED_TO,

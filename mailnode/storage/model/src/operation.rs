@@ -6,8 +6,9 @@ use bytes::Bytes;
 use quorumail_message::{Address, Domain};
 
 use crate::{
-    ACCOUNTS_LEVEL, Command, CommandError, CommandId, FolderId, HISTORY_LEVEL, HistoryStep, MailboxId,
-    MessageEdit, Op, Precondition, Quota, ReplyLink, Timestamp, Uid, UidValidity, UploadId, command, tagged,
+    ACCOUNTS_LEVEL, COMPRESSION_LEVEL, Command, CommandError, CommandId, FolderId, HISTORY_LEVEL,
+    HistoryStep, MailboxId, MessageEdit, Op, Precondition, Quota, ReplyLink, Timestamp, Uid, UidValidity,
+    UploadId, command, compression, tagged,
 };
 
 /// What a [`Proposal`] does. All variants but [`Operation::Base`] need [`ACCOUNTS_LEVEL`].
@@ -399,6 +400,17 @@ impl Proposal {
         Some(Command { id: self.id, at: self.at, op: op.clone(), body: self.body.clone() }.encode_at(level))
     }
 
+    /// Like [`Proposal::encode_at`], with the body [compressed](compression) if the level allows it and it shrinks.
+    /// That takes a few milliseconds for each MiB.
+    pub fn encode_compressed(&self, level: u32) -> Option<Bytes> {
+        let stored = (level >= COMPRESSION_LEVEL).then(|| compression::compress(&self.body)).flatten();
+        let Some(stored) = stored else { return self.encode_at(level) };
+        let mut head = tagged::encode_proposal(self);
+        tagged::append_proposer(&mut head, self.proposer);
+        tagged::append_plain_len(&mut head, u32::try_from(self.body.len()).ok()?);
+        Some(command::frame(command::tagged_format(level), &head, &stored))
+    }
+
     /// Adds a [proposer](Proposal::proposer) to an encoded [`Command`], if its level has one.
     pub fn with_proposer(command: Bytes, proposer: u64) -> Bytes {
         match command::head(&command) {
@@ -418,7 +430,15 @@ impl Proposal {
             return Ok(Self::new(id, at, op.into(), body));
         }
         let head = command::head(bytes)?;
-        tagged::decode_proposal(head, bytes.slice(command::PREFIX_BYTES + head.len()..))
+        tagged::decode_proposal(head, command::body(bytes, head)?)
+    }
+
+    /// The [time](Proposal::at) of an encoded command. Its body is not decompressed.
+    pub fn time_of(bytes: &Bytes) -> Result<Timestamp, CommandError> {
+        if Command::level(bytes) < COMPRESSION_LEVEL {
+            return Ok(Self::decode(bytes)?.at);
+        }
+        Ok(tagged::decode_proposal(command::head(bytes)?, Bytes::new())?.at)
     }
 }
 
@@ -452,6 +472,20 @@ mod tests {
             assert_eq!(Proposal::with_proposer(plain.encode_at(level).unwrap(), 7), bytes);
         }
         assert_eq!(proposal(Operation::History(HistoryStep::Mark { id: 1 })).encode_at(ACCOUNTS_LEVEL), None);
+    }
+
+    #[test]
+    fn a_body_is_compressed_only_from_its_level_on() {
+        let body = Bytes::from(b"All work and no play.\r\n".repeat(1000));
+        let long = Proposal { body, ..proposal(Op::OpenMailbox(MailboxId(3)).into()) };
+        for level in KNOWN_LEVELS {
+            let bytes = long.encode_compressed(level).unwrap();
+            assert_eq!(bytes == long.encode_at(level).unwrap(), level < COMPRESSION_LEVEL);
+            assert_eq!(Command::stored_body_len(&bytes) == long.body.len(), level < COMPRESSION_LEVEL);
+            assert_eq!(Proposal::decode(&bytes).unwrap(), long);
+            assert_eq!(Command::decode(&bytes).unwrap().body, long.body);
+            assert_eq!(Proposal::time_of(&bytes), Ok(long.at));
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorumail_consensus::{Consensus, GroupId, NodeId, offload};
-use quorumail_store::{Bodies as _, JournalBodies, LostBody, Store};
+use quorumail_store::{JournalBodies, LostBody, Store};
 
 /// How long a replica may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
@@ -115,7 +115,7 @@ impl Mender {
     /// Where the body is lost now, and whether the logs need that segment; unless it is not lost any more.
     fn look(&self, lost: LostBody) -> Result<(LostBody, bool), Mended> {
         match self.store.place_of(lost.group, lost.body) {
-            Ok(Some(place)) => match self.bodies.read(place, None) {
+            Ok(Some(place)) => match place.read_from(&self.bodies, None) {
                 // The record is intact, so the log may keep its segment.
                 Ok(bytes)
                     if matches!(self.store.matches_hash(lost.group, lost.body, &bytes), Ok(Some(false))) =>

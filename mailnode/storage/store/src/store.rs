@@ -27,6 +27,7 @@ use crate::{
     Timestamp,
     body_store::{
         body_table::BodyState,
+        compressed::COMPRESSED,
         live::{LiveBytes, Pins, Readers},
     },
     commands::apply,
@@ -642,11 +643,13 @@ fn space_number(value: &[u8]) -> Result<u32, StoreError> {
 }
 
 impl LogCommand {
-    /// The location of the command's last `len` bytes, which are its body.
+    /// The location of the command's body, which has `len` bytes when it is decoded.
     pub(crate) fn body(&self, len: usize) -> Option<BodyRef> {
-        let start = self.command.len().checked_sub(len)?;
-        let offset = self.offset.checked_add(u32::try_from(start).ok()?)?;
-        Some(BodyRef { record: self.record, offset, len: u32::try_from(len).ok()? })
+        let stored_len = crate::Command::stored_body_len(&self.command);
+        let start = u32::try_from(self.command.len() - stored_len).ok()?;
+        let offset = self.offset.checked_add(start).filter(|offset| *offset < COMPRESSED)?;
+        let place = BodyRef { record: self.record, offset, len: u32::try_from(len).ok()? };
+        Some(if stored_len < len { place.compressed(place.len) } else { place })
     }
 }
 

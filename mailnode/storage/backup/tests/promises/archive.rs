@@ -8,7 +8,7 @@ use quorumail_backup::{
     retention::{ArchiveKept, Reason, Retention},
     *,
 };
-use quorumail_store::{ContentHash, Op, SharedBody, TAGGED_LEVEL, Timestamp, UploadId};
+use quorumail_store::{COMPRESSION_LEVEL, ContentHash, Op, SharedBody, TAGGED_LEVEL, Timestamp, UploadId};
 
 use crate::world::*;
 
@@ -41,6 +41,30 @@ fn node_of_today() -> Node {
     let mut node = Node::with_mail();
     node.clock = now().0 + 60_000;
     node
+}
+
+#[tokio::test]
+async fn compressed_mail_comes_back_from_a_backup_and_from_the_archive() {
+    let (place, mut node) = (Place::new(), node_of_today());
+    node.level = COMPRESSION_LEVEL;
+    let (repository, long) = (place.open().await, |number: u64| message(number).repeat(200));
+    node.append("INBOX", &long(1));
+    let (manifest, backed_up) = (node.back_up(&repository, None).await, node.index);
+    node.append("INBOX", &long(2));
+    let archived = quorumail_store::BodyId(node.index);
+    assert!(node.store.place_of(GROUP, archived).unwrap().unwrap().is_compressed());
+    ship(&repository, &node, GROUP, backed_up, 7).await;
+    ship(&repository, &node, 0, manifest.group(0).unwrap().log_index, 7).await;
+
+    let dir = tempfile::tempdir().unwrap();
+    let loaded = repository.load(&manifest, &[], Some(Timestamp(node.clock)), dir.path()).await.unwrap();
+    assert_eq!(Snapshot::of(loaded.store()), Snapshot::of(&node.store));
+    let (places, bodies) =
+        (vec![loaded.store().place_of(GROUP, archived).unwrap().unwrap()], loaded.bodies().clone());
+    let read = tokio::task::spawn_blocking(move || bodies.read_ahead(places).whole(1)).await.unwrap();
+    assert_eq!(read.unwrap(), long(2));
+    let found = BaseReader::new(repository.clone()).find_body(&manifest, GROUP, archived).await.unwrap();
+    assert_eq!(found.unwrap(), long(2));
 }
 
 #[tokio::test]

@@ -105,7 +105,8 @@ impl Node {
         self.index += 1;
         self.clock += 10;
         let (id, at) = (CommandId(self.index.into()), Timestamp(self.clock));
-        let encoded = Command { id, at, op, body: Bytes::copy_from_slice(body) }.encode_at(self.level);
+        let proposal = Proposal::new(id, at, op.into(), Bytes::copy_from_slice(body));
+        let encoded = proposal.encode_compressed(self.level).unwrap();
         self.log.push((group, self.index, at, encoded.clone()));
         let record = Position { segment: 1, offset: self.index, len: encoded.len() as u32 };
         self.bodies.records.lock().unwrap().insert(record, encoded.clone());

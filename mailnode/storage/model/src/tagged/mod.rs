@@ -13,7 +13,9 @@ mod wire;
 
 pub(crate) use lossless::extend_head;
 pub use lossless::{Lossless, RecordSource};
-pub(crate) use schema::{append_proposer, decode_head, decode_proposal, encode_head, encode_proposal};
+pub(crate) use schema::{
+    append_plain_len, append_proposer, decode_head, decode_proposal, encode_head, encode_proposal, plain_len,
+};
 
 use crate::CommandError;
 

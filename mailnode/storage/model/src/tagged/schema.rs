@@ -37,6 +37,7 @@ pub(super) const OP: u32 = 3;
 const OPERATION: u32 = 4;
 const REPLIES: u32 = 5;
 const PROPOSER: u32 = 6;
+const PLAIN_LEN: u32 = 7;
 
 // Fields of operations that `RecordSource` extracts. The value of a tuple variant such as `PutDomain` has tag 1 as
 // well.
@@ -533,9 +534,19 @@ pub(crate) fn encode_proposal(
     out
 }
 
-/// Adds the last field of a head.
+/// Adds the field that follows those of [`encode_proposal`].
 pub(crate) fn append_proposer(head: &mut Vec<u8>, proposer: u64) {
     proposer.put(PROPOSER, head);
+}
+
+/// Adds the last field of a head: the length of a body that is compressed.
+pub(crate) fn append_plain_len(head: &mut Vec<u8>, len: u32) {
+    len.put(PLAIN_LEN, head);
+}
+
+/// Reads what [`append_plain_len`] wrote; 0 if the body is not compressed.
+pub(crate) fn plain_len(head: &[u8]) -> Result<u32, CommandError> {
+    Field::get(&Fields::parse(head)?, PLAIN_LEN)
 }
 
 /// Reads what [`encode_proposal`] wrote.

@@ -15,9 +15,10 @@ const MAX_KEPT_BODY: usize = 96 << 20;
 pub struct BodyRef {
     /// The record.
     pub record: Position,
-    /// Where in the record's payload the body starts, in bytes.
+    /// Where in the record's payload the body starts, in bytes. The highest bit marks a
+    /// [compressed](BodyRef::is_compressed) body.
     pub offset: u32,
-    /// Length of the body in bytes; this is RFC822.SIZE of a message.
+    /// Length of the body in bytes, before any compression; this is RFC822.SIZE of a message.
     pub len: u32,
 }
 
@@ -56,7 +57,8 @@ impl KeptHead {
 
 /// Reads and keeps message bodies. Calls block on disk.
 pub trait Bodies: Send + Sync {
-    /// The body, or its first `prefix` bytes. The error describes what could not be read.
+    /// The stored bytes, or their first `prefix`. The error describes what could not be read. For a location that may
+    /// be that of a compressed body, call [`BodyRef::read_from`] instead.
     fn read(&self, body: BodyRef, prefix: Option<u32>) -> Result<Bytes, String>;
 
     /// Keeps bodies of a group that arrived in a snapshot, and not in the log; they are durable on return. References

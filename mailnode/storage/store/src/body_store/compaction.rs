@@ -22,7 +22,6 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use bytes::Bytes;
 use quorumail_journal::{
     Position,
     mutation::{self, Mutation},
@@ -32,6 +31,7 @@ use crate::{
     BodyId, BodyRef, Store, StoreError,
     body_store::{
         body_table::{self, BodyEntry},
+        compressed::Stored,
         live::LiveChange,
     },
     database::{
@@ -270,7 +270,7 @@ impl Compactor {
         while !rest.is_empty() {
             let mut bytes = 0;
             let fits = |live: &&Live| {
-                bytes += u64::from(live.place.len);
+                bytes += u64::from(live.place.stored().len);
                 bytes <= COPY_BYTES
             };
             let count = rest.iter().take_while(fits).count().max(1);
@@ -305,17 +305,19 @@ impl Compactor {
         Ok(())
     }
 
-    /// Copies bodies and points the table to the copies; `None` if one cannot be read.
+    /// Copies bodies as they are stored, and points the table to the copies; `None` if one cannot be read.
     fn copy(&mut self, segment: u64, live: &[Live]) -> Result<Option<u64>, StoreError> {
-        let mut read = Vec::with_capacity(live.len());
+        let (mut by_group, mut bytes) = (BTreeMap::<u32, Vec<(Live, Stored)>>::new(), 0);
         for one in live {
-            match self.store.reads(one.group).read(one.body, one.place, None) {
-                Ok(bytes) => read.push(bytes),
+            match self.store.reads(one.group).read_stored(one.body, one.place) {
+                Ok(stored) => {
+                    bytes += stored.bytes().len() as u64;
+                    by_group.entry(one.group).or_default().push((*one, stored));
+                }
                 Err(reason) => {
                     let Live { group, body, .. } = *one;
                     // It may have been deleted or moved since it was found live.
                     if self.store.place_of(group, body)? != Some(one.place) {
-                        read.push(Bytes::new());
                         continue;
                     }
                     tracing::error!(
@@ -329,11 +331,6 @@ impl Compactor {
                     return Ok(None);
                 }
             }
-        }
-        let bytes = read.iter().map(|bytes| bytes.len() as u64).sum();
-        let mut by_group: BTreeMap<u32, Vec<(Live, Bytes)>> = BTreeMap::new();
-        for (one, bytes) in live.iter().zip(read) {
-            by_group.entry(one.group).or_default().push((*one, bytes));
         }
         for (group, bodies) in by_group {
             self.store.move_bodies(group, bodies)?;
@@ -408,20 +405,19 @@ impl Store {
     }
 
     /// Keeps copies of bodies of a group, and points the table to them where it still points to the old places.
-    pub(crate) fn move_bodies(&self, group: u32, bodies: Vec<(Live, Bytes)>) -> Result<(), StoreError> {
+    pub(crate) fn move_bodies(&self, group: u32, bodies: Vec<(Live, Stored)>) -> Result<(), StoreError> {
         let (mut old, mut copies) = (Vec::with_capacity(bodies.len()), Vec::with_capacity(bodies.len()));
-        for (live, bytes) in bodies {
-            if bytes.len() == live.place.len as usize {
+        for (live, stored) in bodies {
+            if stored.plain_len() == live.place.len as usize {
                 old.push(live);
-                copies.push((live.body, bytes));
+                copies.push((live.body, stored));
             }
         }
         if copies.is_empty() {
             return Ok(());
         }
         let mut pinned = BTreeSet::new();
-        let keep = || self.0.bodies.keep(group, copies);
-        let kept = self.0.pins.keep(&mut pinned, keep).map_err(StoreError::Bodies);
+        let kept = self.keep_bodies(group, &mut pinned, &copies);
         let moved = kept.and_then(|kept| self.point_to(group, &old, &kept));
         self.0.pins.release(&pinned);
         moved

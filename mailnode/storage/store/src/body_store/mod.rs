@@ -7,6 +7,7 @@ pub(crate) mod body_query;
 pub(crate) mod body_table;
 pub(crate) mod chunks;
 pub(crate) mod compaction;
+pub(crate) mod compressed;
 pub(crate) mod live;
 pub(crate) mod repair;
 pub(crate) mod scrub;

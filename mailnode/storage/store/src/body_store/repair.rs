@@ -14,6 +14,7 @@ use crate::{
         body_hashes,
         body_table::{self, BodyEntry},
         compaction::Live,
+        compressed::Stored,
     },
 };
 
@@ -72,7 +73,7 @@ impl Reads<'_> {
 
     /// The body, or its first `prefix` bytes. The error describes what could not be read.
     pub(crate) fn read(&self, body: BodyId, place: BodyRef, prefix: Option<u32>) -> Result<Bytes, String> {
-        let reason = match self.bodies.read(place, prefix) {
+        let reason = match place.read_from(self.bodies, prefix) {
             Ok(bytes) => return Ok(bytes),
             Err(reason) => reason,
         };
@@ -85,6 +86,11 @@ impl Reads<'_> {
         Ok(prefix.map_or_else(|| whole.clone(), |prefix| whole.slice(..whole.len().min(prefix as usize))))
     }
 
+    /// The body as it is stored. If that fails, it is repaired and returned uncompressed.
+    pub(crate) fn read_stored(&self, body: BodyId, place: BodyRef) -> Result<Stored, String> {
+        Stored::read(self.bodies, place).or_else(|_| self.read(body, place, None).map(Stored::Plain))
+    }
+
     /// A range within the body. If that fails, the whole body is read, and so repaired.
     pub(crate) fn read_range(
         &self,
@@ -92,8 +98,7 @@ impl Reads<'_> {
         place: BodyRef,
         range: Range<u32>,
     ) -> Result<Bytes, String> {
-        let narrowed = BodyRef { offset: place.offset + range.start, len: range.end - range.start, ..place };
-        self.bodies.read(narrowed, None).or_else(|reason| {
+        place.read_range_from(self.bodies, range.clone()).or_else(|reason| {
             let whole = self.read(body, place, None)?;
             whole
                 .get(range.start as usize..range.end as usize)
@@ -136,7 +141,7 @@ impl Store {
     pub fn body(&self, group: u32, body: BodyId) -> Result<Option<Bytes>, StoreError> {
         let _reading = self.0.readers.enter();
         let Some(place) = self.place_of(group, body)? else { return Ok(None) };
-        self.0.bodies.read(place, None).map(Some).map_err(StoreError::Bodies)
+        place.read_from(self.0.bodies.as_ref(), None).map(Some).map_err(StoreError::Bodies)
     }
 
     /// The current location of a body; `None` if it is unreferenced, is remote or consists of parts.
@@ -157,10 +162,11 @@ impl Store {
         if found != wanted as usize {
             return Err(StoreError::Bodies(format!("a body of {wanted} bytes was returned with {found}")));
         }
-        if self.matches_hash(lost.group, lost.body, &bytes)? == Some(false) {
+        let matches = self.matches_hash(lost.group, lost.body, &bytes)?;
+        if matches == Some(false) {
             return Err(StoreError::Bodies(format!("the replacement of body {} has other bytes", lost.body)));
         }
         let live = Live { group: lost.group, body: lost.body, place: lost.place };
-        self.move_bodies(lost.group, vec![(live, bytes)])
+        self.move_bodies(lost.group, vec![(live, Stored::of(bytes, matches.is_some()))])
     }
 }

@@ -44,7 +44,7 @@ impl Store {
         if let Some(from) = found.lost_from {
             let behind = self.live_in(segment)?;
             let unread = |live: &Live| {
-                live.place.record.offset >= from && self.0.bodies.read(live.place, None).is_err()
+                live.place.record.offset >= from && self.0.bodies.read(live.place.stored(), None).is_err()
             };
             lost.extend(behind.into_iter().filter(unread));
         }
@@ -113,6 +113,9 @@ impl JournalBodies {
 
     /// Whether these bytes match the checksum of the record that held a lost body; `None` if that cannot be determined.
     pub fn would_mend(&self, lost: &LostBody, bytes: &[u8]) -> Option<bool> {
+        if lost.place.is_compressed() {
+            return None;
+        }
         self.journal.would_mend(lost.place.record, lost.place.offset, bytes)
     }
 }

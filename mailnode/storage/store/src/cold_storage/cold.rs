@@ -37,7 +37,7 @@ pub struct LocalPage {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct DroppedBodies {
-    /// Bytes that compaction can now free.
+    /// The length of the dropped bodies, before any compression.
     pub bytes: u64,
     /// The bodies that failed verification and stay, each with the reason.
     pub failures: Vec<(BodyId, String)>,

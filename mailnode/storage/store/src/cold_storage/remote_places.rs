@@ -8,6 +8,7 @@ use crate::{
     Base, BodyId, BodyRef, Store, StoreError,
     body_store::{
         body_table::{self, BodyEntry},
+        compressed::Stored,
         live::LiveChange,
     },
     cold_storage::base,
@@ -72,17 +73,18 @@ impl Store {
         if bodies.is_empty() {
             return Ok(());
         }
-        for (id, bytes) in &bodies {
-            if self.matches_hash(group, *id, bytes)? == Some(false) {
+        let mut stored = Vec::with_capacity(bodies.len());
+        for (id, bytes) in bodies {
+            let matches = self.matches_hash(group, id, &bytes)?;
+            if matches == Some(false) {
                 return Err(StoreError::Bodies(format!("body {id} has other bytes in the base")));
             }
+            stored.push((id, Stored::of(bytes, matches.is_some())));
         }
-        let ids: Vec<BodyId> = bodies.iter().map(|(id, _)| *id).collect();
         let mut pinned = BTreeSet::new();
-        let kept = self.0.pins.keep(&mut pinned, || self.0.bodies.keep(group, bodies));
-        let placed = kept.map_err(StoreError::Bodies).and_then(|kept| {
+        let placed = self.keep_bodies(group, &mut pinned, &stored).and_then(|kept| {
             self.edit_places(group, |txn| {
-                ids.into_iter().zip(kept).try_for_each(|(id, at)| place(txn, id, at))
+                stored.iter().zip(kept).try_for_each(|((id, _), at)| place(txn, *id, at))
             })
         });
         self.0.pins.release(&pinned);

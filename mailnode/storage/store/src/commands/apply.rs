@@ -71,7 +71,7 @@ pub(crate) fn one(txn: &mut Txn<'_>, group: u32, log: LogCommand) -> Result<Byte
     }
     let place = log
         .body(command.body.len())
-        .ok_or(StoreError::Damaged("a command is located beyond 4 GiB in its record"))?;
+        .ok_or(StoreError::Damaged("a command is located beyond 2 GiB in its record"))?;
     let arrived = Arrived { id: BodyId(index), len: place.len, content: Content::Record(place) };
     txn.mark();
     let outcome: Outcome =

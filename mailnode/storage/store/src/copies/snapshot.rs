@@ -3,8 +3,9 @@
 //! A chunk starts with the format byte and holds whole frames. Frames (lengths are u32, little endian): `1` pair: key
 //! length, value length, key, value; `2` body: key length, state length, body length, key, state, body, the state being
 //! the replicated part of an entry in the body table (a remote one, or one that consists of parts, is a plain pair);
-//! `3` end: number of pairs (u64) and a BLAKE3 hash over all other frames. Keys come without their space. If the group
-//! has a base, the pairs of its derived data follow those of its state.
+//! `3` end: number of pairs (u64) and a BLAKE3 hash over all other frames; `4` compressed body: like `2`, with the
+//! [compressed form](crate::compression) and its length. Keys come without their space. If the group has a base, the
+//! pairs of its derived data follow those of its state.
 //!
 //! A snapshot is installed into a fresh space of the index, in batches, and takes over by changing one key: memory
 //! stays bounded, and readers see the old state or the new one.
@@ -18,6 +19,7 @@ use crate::{
     body_store::{
         body_hashes,
         body_table::{BodyEntry, BodyState},
+        compressed::Stored,
     },
     database::{
         index::Batch,
@@ -33,10 +35,14 @@ use crate::{
 pub const SNAPSHOT_FORMAT: u8 = 3;
 /// A chunk is closed once it has this size.
 const CHUNK_BYTES: usize = 1024 * 1024;
+/// Or once its bodies have this size before compression, which bounds the time for checking their hashes.
+const CHUNK_PLAIN_BYTES: usize = 8 * CHUNK_BYTES;
 
 const PAIR: u8 = 1;
 const BODY: u8 = 2;
 const END: u8 = 3;
+/// Only for a body that is stored compressed, and so only from [`COMPRESSION_LEVEL`](crate::COMPRESSION_LEVEL) on.
+const COMPRESSED_BODY: u8 = 4;
 
 /// Reads a consistent view of a group.
 pub struct SnapshotReader {
@@ -169,10 +175,10 @@ impl SnapshotReader {
         if self.done {
             return Ok(None);
         }
-        let mut chunk = vec![SNAPSHOT_FORMAT];
-        while chunk.len() < CHUNK_BYTES {
+        let (mut chunk, mut plain_bytes) = (vec![SNAPSHOT_FORMAT], 0);
+        while chunk.len() < CHUNK_BYTES && plain_bytes < CHUNK_PLAIN_BYTES {
             if let Some((key, value)) = self.pairs.as_mut().and_then(Iterator::next).transpose()? {
-                self.append(&mut chunk, &key[4..], &value)?;
+                plain_bytes += self.append(&mut chunk, &key[4..], &value)?;
                 continue;
             }
             let Some((key, value)) = self.derived.as_mut().map_or(Ok(None), DerivedExport::next_record)?
@@ -188,15 +194,16 @@ impl SnapshotReader {
         Ok(Some(chunk.into()))
     }
 
-    fn append(&mut self, chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    /// Returns the length of the frame's body, before any compression.
+    fn append(&mut self, chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<usize, StoreError> {
         let start = chunk.len();
-        self.frame(chunk, key, value)?;
+        let plain_len = self.frame(chunk, key, value)?;
         self.hasher.update(&chunk[start..]);
         self.count += 1;
-        Ok(())
+        Ok(plain_len)
     }
 
-    fn frame(&self, chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    fn frame(&self, chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<usize, StoreError> {
         let body = match key.first() {
             Some(&keys::BODY) => Some(BodyEntry::decode(value)?),
             _ => None,
@@ -207,27 +214,28 @@ impl SnapshotReader {
             chunk.extend_from_slice(&length(value.len())?.to_le_bytes());
             chunk.extend_from_slice(key);
             chunk.extend_from_slice(value);
-            return Ok(());
+            return Ok(0);
         };
-        let name = body_of(key)?;
-        let bytes = self.store.checked_reads(self.group).read_hashed(name, place, state.hash, None);
-        let bytes = bytes.map_err(StoreError::Bodies)?;
-        if bytes.len() != state.len as usize {
+        let (name, reads) = (body_of(key)?, self.store.checked_reads(self.group));
+        let intact = Stored::read(reads.bodies, place).and_then(|stored| checked(name, &state, stored));
+        let repaired = |_| reads.read_hashed(name, place, state.hash, None).map(Stored::Plain);
+        let stored = intact.or_else(repaired).map_err(StoreError::Bodies)?;
+        if stored.plain_len() != state.len as usize {
             return Err(StoreError::Bodies(format!(
                 "a body has {} bytes instead of {}",
-                bytes.len(),
+                stored.plain_len(),
                 state.len
             )));
         }
         let encoded = state.encode();
-        chunk.push(BODY);
+        chunk.push(if matches!(stored, Stored::Plain(_)) { BODY } else { COMPRESSED_BODY });
         chunk.extend_from_slice(&length(key.len())?.to_le_bytes());
         chunk.extend_from_slice(&length(encoded.len())?.to_le_bytes());
-        chunk.extend_from_slice(&state.len.to_le_bytes());
+        chunk.extend_from_slice(&length(stored.bytes().len())?.to_le_bytes());
         chunk.extend_from_slice(key);
         chunk.extend_from_slice(&encoded);
-        chunk.extend_from_slice(&bytes);
-        Ok(())
+        chunk.extend_from_slice(stored.bytes());
+        Ok(stored.plain_len())
     }
 }
 
@@ -250,14 +258,13 @@ impl SnapshotWriter {
                     let (key_len, value_len) = (take_length(&mut rest)?, take_length(&mut rest)?);
                     plain.push((take(&mut rest, key_len)?, take(&mut rest, value_len)?));
                 }
-                BODY => {
+                kind @ (BODY | COMPRESSED_BODY) => {
                     let (key_len, state_len) = (take_length(&mut rest)?, take_length(&mut rest)?);
                     let body_len = take_length(&mut rest)?;
                     let (key, state) = (take(&mut rest, key_len)?, take(&mut rest, state_len)?);
-                    let ((id, state), body) = (state_of(&key, &state, body_len)?, take(&mut rest, body_len)?);
-                    body_hashes::check(id, state.hash, &body).map_err(StoreError::Bodies)?;
+                    let (id, state, body) = body_frame(kind, &key, &state, take(&mut rest, body_len)?)?;
+                    bodies.push((id, checked(id, &state, body).map_err(StoreError::Bodies)?));
                     states.push((id, state));
-                    bodies.push((id, body));
                 }
                 END => {
                     self.check_end(&mut rest)?;
@@ -273,7 +280,7 @@ impl SnapshotWriter {
         }
         let (records, plain): (Vec<_>, Vec<_>) =
             plain.into_iter().partition(|(key, _)| derived::is_derived(key));
-        self.stage(plain, states, bodies)?;
+        self.stage(plain, states, &bodies)?;
         self.stage_derived(&records)
     }
 
@@ -301,7 +308,7 @@ impl SnapshotWriter {
         &mut self,
         plain: Vec<(Bytes, Bytes)>,
         states: Vec<(BodyId, BodyState)>,
-        bodies: Vec<(BodyId, Bytes)>,
+        bodies: &[(BodyId, Stored)],
     ) -> Result<(), StoreError> {
         let inner = &self.store.0;
         let mut batch = Batch::default();
@@ -317,14 +324,8 @@ impl SnapshotWriter {
         let kept = if bodies.is_empty() {
             Vec::new()
         } else {
-            let keep = || inner.bodies.keep(self.group, bodies);
-            inner.pins.keep(&mut self.pinned, keep).map_err(StoreError::Bodies)?
+            self.store.keep_bodies(self.group, &mut self.pinned, bodies)?
         };
-        if kept.len() != states.len()
-            || kept.iter().zip(&states).any(|(body, (_, state))| body.len != state.len)
-        {
-            return Err(StoreError::Bodies("bodies were not stored as received".to_owned()));
-        }
         for ((id, state), place) in states.into_iter().zip(kept) {
             let key = keys::in_space(self.space, &keys::body(id));
             batch.put(key, BodyEntry { state, place: Some(place) }.encode());
@@ -359,12 +360,24 @@ impl Drop for SnapshotWriter {
     }
 }
 
-/// Decodes a body's id and state from a frame.
-fn state_of(key: &[u8], state: &[u8], len: usize) -> Result<(BodyId, BodyState), StoreError> {
-    match (body_of(key)?, BodyState::split(state)?) {
-        (id, (state, [])) if state.len as usize == len && state.parts.is_empty() => Ok((id, state)),
-        _ => Err(StoreError::Damaged("a body in a snapshot does not match its frame")),
+/// Decodes the parts of a body's frame.
+fn body_frame(
+    kind: u8,
+    key: &[u8],
+    state: &[u8],
+    bytes: Bytes,
+) -> Result<(BodyId, BodyState, Stored), StoreError> {
+    let (state, rest) = BodyState::split(state)?;
+    let body = if kind == BODY { Stored::Plain(bytes) } else { Stored::Compressed(bytes, state.len) };
+    if !rest.is_empty() || !state.parts.is_empty() || body.plain_len() != state.len as usize {
+        return Err(StoreError::Damaged("a body in a snapshot does not match its frame"));
     }
+    Ok((body_of(key)?, state, body))
+}
+
+/// Fails if a body cannot be decompressed or does not have its hash.
+fn checked(id: BodyId, state: &BodyState, body: Stored) -> Result<Stored, String> {
+    body_hashes::check(id, state.hash, &body.plain()?).map(|()| body)
 }
 
 /// The body that a key of the table names.

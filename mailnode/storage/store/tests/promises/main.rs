@@ -5,6 +5,7 @@
 mod backups;
 mod cold;
 mod compaction;
+mod compressed;
 mod concurrency;
 mod crashes;
 mod credentials;
