@@ -1,6 +1,7 @@
 """Shared parts of the benchmarks that compare Quorumail with Postfix and its milters."""
 
 import argparse
+import contextlib
 import json
 import statistics
 import subprocess
@@ -23,6 +24,22 @@ def parser(description: str) -> argparse.ArgumentParser:
     options.add_argument("--nodes", type=int, nargs="+", choices=[1, 3, 5], default=[1, 3], help="cluster sizes")
     options.add_argument("--rounds", type=int, default=3, help="runs of each system; the median is reported")
     return options
+
+
+def show(title: str, value: float, goal: float | None = None) -> float:
+    """Prints a figure, and whether it stays within its goal."""
+    verdict = "" if goal is None else f"   goal {goal:g} or less: {'met' if value <= goal else 'MISSED'}"
+    print(f"{title:62}{value:10,.2f}{verdict}", flush=True)
+    return value
+
+
+def allocated(directory: Path, pattern: str) -> int:
+    """The bytes of all blocks that the files below the matching directories occupy."""
+    total = 0
+    for path in directory.glob(f"{pattern}/**/*"):
+        with contextlib.suppress(FileNotFoundError):
+            total += path.stat().st_blocks * 512
+    return total
 
 
 def cluster(nodes: int, **spec: object) -> str:

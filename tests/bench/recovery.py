@@ -8,7 +8,8 @@ have succeeded. It needs about eight times `--mib` of disk.
 recovery: 2 GiB of 100 KiB messages, against bodies of a tenth the size and a logical restore.
 replay: a quarter of that mail is only in the archive.
 promotion: the primary is killed, with 50,000 and 500,000 messages of 1 KiB.
-cold: volume per byte with 90% cold, a refill, and a bucket outage.
+idle: the requests of a standby whose primary gets no mail, less those that the primary makes without it.
+cold: allocated blocks of all three volumes per byte of mail, with 90% cold, a refill, and a bucket outage.
 """
 
 import argparse
@@ -25,12 +26,14 @@ from pathlib import Path
 
 from backup import NAMES, PASSWORD, peak, smtp, take_in
 from bench import load
+from comparison import allocated, show
 from workday_clients import Corpus
 
 from dev import people
 from gate import Gate
 from imap_wire import Wire
 from mail import split, wait_for
+from repository import BUCKET
 from sites import COLD, Site, Sites, seconds
 
 DELAY_SECONDS = 0.02
@@ -43,6 +46,8 @@ USER = f"{NAMES[0]}@example.org"
 RATE, WINDOWS, WINDOW_SECONDS = 100, 7, 2
 # Compaction counts as finished when the journals have not shrunk for this many seconds.
 SETTLE_SECONDS = 45
+# In the query of ListObjectsV2.
+LISTING = "list-type=2"
 
 
 class Delay(Gate):
@@ -65,12 +70,6 @@ class Delay(Gate):
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
         source.close()
-
-
-def show(title: str, value: float, goal: float | None = None) -> float:
-    verdict = "" if goal is None else f"   goal {goal:g} or less: {'met' if value <= goal else 'MISSED'}"
-    print(f"{title:62}{value:10,.2f}{verdict}", flush=True)
-    return value
 
 
 @contextlib.contextmanager
@@ -165,17 +164,41 @@ def promote(messages: int, max_lag: int) -> float:
         return taken
 
 
-def allocated(site: Site, pattern: str) -> int:
-    total = 0
-    for path in site.data.glob(f"{pattern}/**/*"):
-        with contextlib.suppress(FileNotFoundError):
-            total += path.stat().st_blocks * 512
-    return total
+def requests_per_minute(sites: Sites, window: float) -> tuple[float, float]:
+    """All requests and the listings in the S3 server's log, after waiting as long again for the nodes to go idle."""
+    time.sleep(window)
+    with (sites.bucket.directory / "versitygw.log").open(errors="replace") as log:
+        before = log.read()
+        assert LISTING in before, "the S3 server does not log listings"
+        time.sleep(window)
+        lines = [line for line in log if f"| /{BUCKET}" in line]
+    return len(lines) * 60 / window, sum(LISTING in line for line in lines) * 60 / window
+
+
+def idle_standby(max_lag: int, window: float) -> None:
+    with running() as (sites, primary):
+        primary.deliver("first", USER)
+        primary.start_archive(max_lag)
+        sites.bucket.backup(primary, within=TIMEOUT)
+        alone = requests_per_minute(sites, window)
+        sites.standby().wait_until("following", TIMEOUT)
+        both = requests_per_minute(sites, window)
+        show(f"idle standby of three nodes, maxLag {max_lag} s: requests a minute", both[0] - alone[0])
+        show("  of these, listings", both[1] - alone[1], 20)
+        show("  requests of the idle primary", alone[0])
 
 
 def volumes(site: Site) -> int:
-    """Journals count twice, for the space that compaction needs."""
-    return allocated(site, "node-*/data") + allocated(site, "node-*/data/journal")
+    return allocated(site.data, "node-*/data")
+
+
+def peak_while_compacting(site: Site) -> int:
+    """Waits until the volumes have stopped shrinking, and returns their largest size meanwhile."""
+    sizes = [volumes(site)]
+    while len(sizes) <= SETTLE_SECONDS or sizes[-1] < sizes[-1 - SETTLE_SECONDS]:
+        time.sleep(1)
+        sizes.append(volumes(site))
+    return max(sizes)
 
 
 def p99_during_outage(site: Site) -> float:
@@ -200,7 +223,7 @@ def cold_storage(mib: int) -> None:
         return start.encode() + encoded + b"--part--\n"
 
     with running() as (sites, site):
-        empty, empty_node = volumes(site), allocated(site, "node-2/data")
+        empty, empty_node = volumes(site), allocated(site.data, "node-2/data")
         messages, cold = take_in(site, sites.directory, mib * 9 // 10, MESSAGE_BYTES, with_attachment)
         sites.bucket.backup(site, within=TIMEOUT)
         load("folder", "--target", site.node(0)["imap"], "--user", USER, "--password", PASSWORD,
@@ -209,14 +232,12 @@ def cold_storage(mib: int) -> None:
         show(f"volume per byte of mail, {total >> 20:,} MiB", (volumes(site) - empty) / total)
         site.change(coldStorage=COLD)
         wait_for(lambda: min(site.metrics("remote_bytes")) > 0.99 * cold, TIMEOUT, 2, "cold mail")
-        before = float("inf")
-        while (now := volumes(site)) < before:
-            before = now
-            time.sleep(SETTLE_SECONDS)
+        show("  at most, while the journals are compacted", (peak_while_compacting(site) - empty) / total)
+        now = volumes(site)
         show(f"  with {cold / total:.0%} cold", (now - empty) / total, 1)
-        journals = allocated(site, "node-*/data/journal")
+        journals = allocated(site.data, "node-*/data/journal")
         live = sum(site.metrics("journal_live_bytes"))
-        show("    counting only the live bytes of the journals", (now - 2 * (journals - live)) / total, 1)
+        show("    counting only the live bytes of the journals", (now - (journals - live)) / total, 1)
         show("    Raft log and spare segments of a node, MiB", (journals - live) / len(site.nodes) / 2**20)
         show_memory(site)
 
@@ -224,19 +245,21 @@ def cold_storage(mib: int) -> None:
         shutil.rmtree(site.data / "node-2" / "data")
         site = sites.restart(site).wait_ready(TIMEOUT)
         wait_for(lambda: site.status()["partitions"]["underReplicated"] == 0, TIMEOUT, 1, "the refill")
-        show("  refill of a node, per byte of mail", (allocated(site, "node-2/data") - empty_node) / total, 0.3)
+        refilled = allocated(site.data, "node-2/data") - empty_node
+        show("  refill of a node, per byte of mail", refilled / total, 0.3)
         show("  bytes fetched for it", sum(site.metrics("remote_fetched_bytes_total")), 0)
         usual = p99(site)
         show("  SMTP p99 during a bucket outage, relative to before", p99_during_outage(site) / usual, 1.5)
 
 
 def main() -> None:
-    parts = ["recovery", "replay", "promotion", "cold"]
+    parts = ["recovery", "replay", "promotion", "idle", "cold"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=parts, default=parts)
     parser.add_argument("--mib", type=int, default=2048, help="mail for the recovery and for cold storage")
     parser.add_argument("--messages", type=int, default=500_000, help="messages of 1 KiB for the larger promotion")
     parser.add_argument("--max-lag", type=int, default=10, help="of the archive, in seconds")
+    parser.add_argument("--idle-seconds", type=float, default=60, help="how long idle requests are counted")
     options = parser.parse_args()
     if "recovery" in options.only:
         recovery(options.mib)
@@ -245,6 +268,8 @@ def main() -> None:
     if "promotion" in options.only:
         small, large = (promote(count, options.max_lag) for count in (options.messages // 10, options.messages))
         show("  time relative to a tenth of the messages", large / small, 1.5)
+    if "idle" in options.only:
+        idle_standby(options.max_lag, options.idle_seconds)
     if "cold" in options.only:
         cold_storage(options.mib)
 
