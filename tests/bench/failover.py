@@ -1,6 +1,6 @@
-"""How long writes stop when a leader is killed, and when it hands its leads over: `quorumail dev` with real processes.
+"""How long writes stop when a leader is killed, is frozen, or hands its leads over: `quorumail dev` with real processes.
 
-    python3 tests/bench/failover.py [--kills 50] [--handovers 20] [--nothing 20]
+    python3 tests/bench/failover.py [--kills 50] [--freezes 20] [--handovers 20] [--nothing 20]
 
 Writers send small messages over SMTP to the nodes that stay, each to a mailbox of its own, one after the other. The gap
 of an event is the longest time, over all writers, between two acknowledgements around it; writers whose partition the
@@ -70,11 +70,11 @@ def leads(dev, node):
         return 0
 
 
-def wait_balanced(dev, nodes, within=60):
+def wait_balanced(dev, nodes, within=60, share=5):
     """Until every node leads its share again."""
     end = time.monotonic() + within
     while time.monotonic() < end:
-        if all(leads(dev, node) >= 5 for node in range(nodes)):
+        if all(leads(dev, node) >= share for node in range(nodes)):
             return
         time.sleep(0.2)
     raise SystemExit("the leads did not come back to all nodes")
@@ -84,7 +84,9 @@ def gap(writers, at):
     """The longest pause of any writer around the event, in milliseconds."""
     longest = 0.0
     for writer in writers:
-        times = [t for t in writer.acknowledged if at - SETTLE < t < at + SETTLE * 3]
+        # Writers run until SETTLE after the event, so one that never recovers has paused until then.
+        times = [t for t in writer.acknowledged if at - SETTLE < t]
+        times.append(max([at + SETTLE, *times]))
         pauses = [b - a for a, b in zip(times, times[1:]) if b > at]
         longest = max([longest, *pauses])
     return longest * 1000
@@ -111,15 +113,19 @@ def events(dev, count, what):
         at = time.monotonic()
         if what is not None:
             os.kill(old, what)
-        time.sleep(SETTLE)
-        for writer in writers:
-            writer.stop = True
-        for writer in writers:
-            writer.join(60)
+        try:
+            time.sleep(SETTLE)
+            for writer in writers:
+                writer.stop = True
+            for writer in writers:
+                writer.join(60)
+        finally:
+            if what == signal.SIGSTOP:
+                os.kill(old, signal.SIGCONT)
         gaps.append(gap(writers, at))
         failed = sum(writer.failed for writer in writers)
         print(f"  event {number + 1}: node {victim}, gap {gaps[-1]:.0f} ms, {failed} refused", file=sys.stderr, flush=True)
-        while what is not None and dev.node(victim)["pid"] == old:
+        while what not in (None, signal.SIGSTOP) and dev.node(victim)["pid"] == old:
             time.sleep(0.1)
     return gaps
 
@@ -127,6 +133,7 @@ def events(dev, count, what):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--kills", type=int, default=50)
+    parser.add_argument("--freezes", type=int, default=20)
     parser.add_argument("--handovers", type=int, default=20)
     parser.add_argument("--nothing", type=int, default=20)
     arguments = parser.parse_args()
@@ -136,6 +143,8 @@ def main():
                 show("nothing", events(dev, arguments.nothing, None))
             if arguments.kills:
                 show("kill -9 of a leader", events(dev, arguments.kills, signal.SIGKILL))
+            if arguments.freezes:
+                show("a frozen leader", events(dev, arguments.freezes, signal.SIGSTOP))
             if arguments.handovers:
                 show("planned hand-over", events(dev, arguments.handovers, signal.SIGTERM))
 
