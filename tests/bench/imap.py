@@ -14,6 +14,7 @@ import urllib.request
 from pathlib import Path
 
 from bench import BIN, PASSWORD, Dev, Dovecot, load, people
+from comparison import show
 
 import jmap
 from mail import login, wait_for
@@ -21,6 +22,8 @@ from mail import login, wait_for
 USER = "user0@example.org"
 # A multiple of Dovecot's speed.
 GOAL = 1.5
+# A multiple of Dovecot's time, because SELECT is little more than a round trip to another replica.
+SELECT_GOAL = 1.5
 # Arguments of Email/query, by the IMAP command that does the same.
 JMAP_QUERIES = {
     "FETCH FLAGS": {"filter": {"notKeyword": "$seen"}},
@@ -92,6 +95,7 @@ def compare(title: str, ours: Figures, theirs: Figures) -> None:
         if our.get("results", their["results"]) != their["results"]:
             line += f"; NOT COMPARABLE: {our['results']} results, Dovecot has {their['results']}"
         print(line)
+    show("SELECT, times Dovecot's time", ours["SELECT"]["again_ms"] / theirs["SELECT"]["again_ms"], SELECT_GOAL)
 
 
 def main() -> None:

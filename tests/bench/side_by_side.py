@@ -1,6 +1,8 @@
 """CPU per message of this build's mailnode, relative to another mailnode, such as that of a release.
 
-    QUORUMAIL_BIN=target/release python3 tests/bench/side_by_side.py OTHER_MAILNODE
+    QUORUMAIL_BIN=target/release python3 tests/bench/side_by_side.py [OTHER_MAILNODE]
+
+By default the other is version 0.3.0, which the first run builds with today's `release` profile.
 
 Two clusters of three nodes get the same load at the same time. On a virtual machine, runs that follow each other
 differ by 20% and more, which hides small differences. Only the CPU time of the mailnodes counts.
@@ -16,15 +18,19 @@ from functools import partial
 from pathlib import Path
 
 from bench import NAMES, PASSWORD, Dev, load, people
-from comparison import MESSAGE_SIZE, cluster
+from comparison import MESSAGE_SIZE, cluster, show
 from failover import wait_balanced
 from idle import cpu
 from throughput import CONNECTIONS, RECIPIENTS, has_newest_format
 
 from dev import BIN
 from mail import wait_for
+from release import RELEASES
 
 NODES = 3
+BASELINE = next(release for release in RELEASES if release.version == "0.3.0")
+# By the number of connections: the CPU per message, relative to the baseline.
+GOALS = {20: 0.65}
 
 
 @contextlib.contextmanager
@@ -57,11 +63,12 @@ def cpu_ms_per_message(connections: int, seconds: float, dev: Dev) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("other", type=Path, help="the mailnode to compare with")
+    parser.add_argument("other", type=Path, nargs="?", help="the mailnode to compare with")
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--seconds", type=float, default=4)
     options = parser.parse_args()
-    with running(BIN / "mailnode") as own, running(options.other) as other, ThreadPoolExecutor() as pool:
+    mailnode = options.other or BASELINE.optimised_mailnode()
+    with running(BIN / "mailnode") as own, running(mailnode) as other, ThreadPoolExecutor() as pool:
 
         def ratio(connections: int, seconds: float) -> float:
             ours, theirs = pool.map(partial(cpu_ms_per_message, connections, seconds), (own, other))
@@ -73,6 +80,8 @@ def main() -> None:
             ratios = [ratio(connections, options.seconds) for _ in range(options.rounds)]
             print(f"{connections:3} connections: {statistics.median(ratios):.3f} times the other's CPU per message "
                   f"({min(ratios):.3f} to {max(ratios):.3f})", flush=True)
+            if not options.other and connections in GOALS:
+                show(f"    relative to version {BASELINE}", statistics.median(ratios), GOALS[connections])
 
 
 if __name__ == "__main__":

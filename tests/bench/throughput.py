@@ -31,6 +31,7 @@ CONNECTIONS = (20, 200)
 RECIPIENTS = ",".join(f"{name}@example.org" for name in NAMES)
 # Lone messages per second: each is acknowledged long before the next is sent.
 LONE_RATE = 40
+LONE = "lone: DATA to 250, p50 ms"
 POSTFIX = "Postfix + Dovecot"
 # The row, and the multiple of Postfix's figure that three nodes should reach.
 GOALS = {"20: accepted/s": 4, "200: accepted/s": 7, "20: delivered/s": 10}
@@ -62,7 +63,7 @@ def measure(targets: list[str], imap: str, seconds: float, counters: Callable[[]
     # Creates the mailboxes, and Postfix's processes.
     send(max(CONNECTIONS), 0.5)
     lone = send(1, seconds / 2, LONE_RATE)
-    figures = {"lone: DATA to 250, p50 ms": lone["data_p50_ms"], "lone: DATA to 250, p99 ms": lone["data_p99_ms"]}
+    figures = {LONE: lone["data_p50_ms"], "lone: DATA to 250, p99 ms": lone["data_p99_ms"]}
     for connections in CONNECTIONS:
         before = counters()
         cpu = server_cpu_seconds()
@@ -138,6 +139,8 @@ def show(runs: dict[str, list[Figures]]) -> None:
         for title, goal in GOALS.items():
             ratios = "".join(f"{figures[title] / peer[title]:11.1f}" for figures in medians.values())
             print(f"{title + ', times Postfix':36}{ratios}   goal for 3 nodes: {goal}")
+        ratios = "".join(f"{figures[LONE] / peer[LONE]:11.2f}" for figures in medians.values())
+        print(f"{'lone: p50, times Postfix':36}{ratios}   goal for 3 nodes: 1 or less")
 
 
 def main() -> None:

@@ -50,6 +50,19 @@ class Release:
                     shutil.rmtree(TARGET)
         return directory
 
+    def optimised_mailnode(self) -> Path:
+        """Returns the release's `mailnode` in today's `release` profile, for benchmarks. The first call builds it."""
+        program = CACHE / self.commit / "optimised" / "mailnode"
+        if not program.exists():
+            program.parent.mkdir(parents=True, exist_ok=True)
+            with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
+                target = Path(scratch) / "target"
+                extract(self.commit, Path(scratch))
+                command = ["cargo", "build", "--locked", "--release", "-p", "quorumail-server", "--bin=mailnode"]
+                subprocess.run([*command, "--target-dir", target], cwd=scratch, check=True)
+                (target / "release" / "mailnode").rename(program)
+        return program
+
     def launcher(self) -> list[str]:
         """The `by` argument that makes a `Dev` run the release's `quorumail` instead of today's."""
         return ["sh", "-c", 'shift; exec "$0" "$@"', str(self.programs() / "quorumail")]
@@ -61,8 +74,8 @@ RELEASES = [Release(version, **fields) for version, fields in VERSIONS.items() i
 CURRENT_LEVEL = max(fields["level"] for fields in VERSIONS.values())
 
 
-def build(commit: str, scratch: Path) -> None:
-    """Extracts a commit into an empty directory and builds it into TARGET."""
+def extract(commit: str, scratch: Path) -> None:
+    """Extracts a commit into an empty directory, and gives it today's build profiles."""
     source = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
     if source.returncode != 0:
         reason = source.stderr.decode().strip()
@@ -73,6 +86,11 @@ def build(commit: str, scratch: Path) -> None:
     manifest, marker = scratch / "Cargo.toml", "\n[profile.dev]\n"
     profiles = (ROOT / "Cargo.toml").read_text().split(marker)[1]
     manifest.write_text(manifest.read_text().split(marker)[0] + marker + profiles)
+
+
+def build(commit: str, scratch: Path) -> None:
+    """Extracts a commit into an empty directory and builds it into TARGET."""
+    extract(commit, scratch)
     settings = {"CARGO_TARGET_DIR": str(TARGET), "CARGO_INCREMENTAL": "0", "CARGO_PROFILE_DEV_DEBUG": "false"}
     command = ["cargo", "build", "--locked", "-p", "quorumail-server", "-p", "quorumail-operator"]
     subprocess.run([*command, *(f"--bin={name}" for name in PROGRAMS)], cwd=scratch, env=os.environ | settings,
