@@ -1,29 +1,37 @@
-"""A working day at a fixed rate: three nodes beside Postfix with Dovecot.
+"""A working day at a fixed rate: a cluster beside Postfix with Dovecot.
 
     QUORUMAIL_BIN=target/release python3 tests/bench/workday.py [--minutes 5] [--users 2000] [--alone]
+    QUORUMAIL_BIN=target/release python3 tests/bench/workday.py --nodes 3 7 --partitions 16 256
+    QUORUMAIL_BIN=target/release python3 tests/bench/workday.py --minutes 120 --peer-minutes 2
 
 Both systems get the same random schedule. Each action opens its own connections, and its time runs from when it was
 due, so a stall counts for every action that it delays. A run fails if an action fails, or if an INBOX does not have as
 many messages as were acknowledged. CPU time is that of the whole machine without the clients, so nothing else may run.
-An hour needs about 20 GiB of disk."""
+"MiB" is the proportional set size of all processes of a system; "allocated" and "resident" are the sums of what the
+mailnodes export. An hour needs up to 20 GiB of disk."""
 
 import argparse
+import itertools
 import math
 import os
 import random
+import re
 import resource
 import socket
 import tempfile
 import threading
 import time
+import urllib.request
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from bench import PASSWORD, Dev, Dovecot
-from comparison import cluster, postfix_with, self_signed
+from comparison import cluster, postfix_with, self_signed, show
 from failover import wait_balanced
 from memory import resources
 from throughput import has_newest_format, server_cpu_seconds
@@ -31,13 +39,19 @@ from workday_clients import Clients, Server
 
 from mail import wait_for
 
-NODES = 3
+# Starts a system in a directory, with mailboxes of these names.
+System = Callable[[Path, list[str]], AbstractContextManager[Server]]
+
+NODES, PARTITIONS = 3, 16
+PEER = "Postfix + Dovecot"
 # Actions per user and hour.
 RATES = {"receive": 18, "send": 3.6, "sync": 18, "search": 1.8}
 IDLE_SHARE = 0.25
 MAX_CONCURRENT_ACTIONS = 100
-# A run is reported in this many periods, to show what grows.
-PERIODS = 6
+# A run is reported in periods, to show what grows.
+MIN_PERIODS, MAX_PERIOD_SECONDS = 6, 600
+# The mailnodes' metrics of memory, by the title of their column.
+MEMORY_METRICS = {"allocated": "quorumail_memory_allocated_bytes", "resident": "process_resident_memory_bytes"}
 # Dovecot's settings for large sites: long-lived processes, and cached logins.
 DOVECOT = """
 default_process_limit = {limit}
@@ -66,13 +80,23 @@ namespace inbox {{
 """
 
 
+@dataclass(frozen=True)
+class Sample:
+    # Seconds since the start of the day.
+    at: float
+    cpu_seconds: float
+    mib: float
+    # MiB by the keys of MEMORY_METRICS, without those that are not exported.
+    exported: dict[str, float]
+
+
 @contextmanager
-def quorumail(directory: Path, names: list[str]) -> Iterator[Server]:
-    files = resources(len(names)) | {"cluster.yaml": cluster(NODES, smtp={"dmarc": "None"})}
-    with Dev(directory, files, nodes=NODES) as dev:
-        wait_balanced(dev, NODES)
-        wait_for(lambda: all(has_newest_format(dev, node) for node in range(NODES)), within=60, what="the format level")
-        yield Server(*map(dev.all, ["smtp", "submission", "imaps", "pid"]))
+def quorumail(directory: Path, names: list[str], nodes: int = NODES, partitions: int = PARTITIONS) -> Iterator[Server]:
+    files = resources(len(names)) | {"cluster.yaml": cluster(nodes, partitions=partitions, smtp={"dmarc": "None"})}
+    with Dev(directory, files, nodes=nodes) as dev:
+        wait_balanced(dev, nodes, within=300, share=partitions * 3 // (4 * nodes))
+        wait_for(lambda: all(has_newest_format(dev, node) for node in range(nodes)), within=60, what="the format level")
+        yield Server(*map(dev.all, ["smtp", "submission", "imaps", "pid", "http"]))
 
 
 @contextmanager
@@ -99,25 +123,48 @@ def postfix_and_dovecot(directory: Path, names: list[str]) -> Iterator[Server]:
         yield Server(smtp, smtp, [f"127.0.0.1:{dovecot.imaps}"], pids)
 
 
-def memory_mib(roots: list[int]) -> float:
-    """The proportional set size of these processes and their descendants, which counts a shared page once."""
+def descendants(roots: list[int]) -> list[int]:
+    """These processes and all that descend from them."""
     children = defaultdict(list)
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):
             children[int(stat.read_text().rpartition(")")[2].split()[1])].append(int(stat.parent.name))
-    kib, pending = 0, list(roots)
+    found, pending = [], list(roots)
     while pending:
-        pid = pending.pop()
-        pending += children[pid]
+        found.append(pending.pop())
+        pending += children[found[-1]]
+    return found
+
+
+def memory_mib(roots: list[int]) -> float:
+    """The proportional set size of these processes and their descendants, which counts a shared page once."""
+    kib = 0
+    for pid in descendants(roots):
         with suppress(FileNotFoundError, ProcessLookupError):
             kib += int(Path(f"/proc/{pid}/smaps_rollup").read_text().partition("\nPss:")[2].split()[0])
     return kib / 1024
 
 
-def sample(server: Server, at: float) -> tuple[float, float]:
-    """CPU seconds so far and memory, at that time."""
+def exported_mib(server: Server, metrics: dict[str, str]) -> dict[str, float]:
+    """By title, the sum over all nodes of each metric. Those that no node has are left out."""
+    sums: dict[str, float] = defaultdict(float)
+    for address in server.http:
+        with urllib.request.urlopen(f"http://{address}/metrics", timeout=30) as response:
+            text = response.read().decode()
+        for title, name in metrics.items():
+            for value in re.findall(rf"^{name} (\S+)$", text, re.MULTILINE):
+                sums[title] += float(value) / 2**20
+    return dict(sums)
+
+
+def sample(server: Server, start: float, at: float) -> Sample:
     time.sleep(max(0, at - time.monotonic()))
-    return server_cpu_seconds() - time.process_time(), memory_mib(server.pids)
+    cpu_seconds = server_cpu_seconds() - time.process_time()
+    return Sample(at - start, cpu_seconds, memory_mib(server.pids), exported_mib(server, MEMORY_METRICS))
+
+
+def cores(first: Sample, last: Sample) -> float:
+    return (last.cpu_seconds - first.cpu_seconds) / (last.at - first.at)
 
 
 def check_inboxes(clients: Clients) -> None:
@@ -152,18 +199,21 @@ def percentiles(seconds: list[float]) -> str:
     return "/".join(f"{ordered[math.ceil(share * len(ordered)) - 1] * 1000:.0f}" for share in (0.5, 0.99, 1))
 
 
-def report(times: dict[str, list[tuple[float, float]]], ends: list[float], samples: list[tuple[float, float]]) -> None:
-    print(f"{'p50/p99/max ms':15}" + "".join(f"{name:>15}" for name in times) + f"{'% of a core':>13}{'MiB':>7}")
-    for first, last in [*((period, period + 1) for period in range(PERIODS)), (0, PERIODS)]:
-        line = f"{f'{ends[first] - ends[0]:.0f} to {ends[last] - ends[0]:.0f} s':15}"
+def report(times: dict[str, list[tuple[float, float]]], ends: list[float], samples: list[Sample]) -> None:
+    head = f"{'p50/p99/max ms':15}" + "".join(f"{name:>15}" for name in times) + f"{'% of a core':>13}{'MiB':>7}"
+    print(head + "".join(f"{title:>11}" for title in samples[0].exported))
+    periods = len(samples) - 1
+    for first, last in [*((period, period + 1) for period in range(periods)), (0, periods)]:
+        line = f"{f'{samples[first].at:.0f} to {samples[last].at:.0f} s':15}"
         for pairs in times.values():
             line += f"{percentiles([taken for due, taken in pairs if ends[first] <= due < ends[last]]):>15}"
-        cpu = (samples[last][0] - samples[first][0]) / (ends[last] - ends[first])
-        print(f"{line}{cpu * 100:13.1f}{max(mib for _, mib in samples[first + 1:last + 1]):7,.0f}")
+        later = samples[first + 1:last + 1]
+        line += f"{cores(samples[first], samples[last]) * 100:13.1f}{max(each.mib for each in later):7,.0f}"
+        print(line + "".join(f"{max(each.exported[title] for each in later):11,.0f}" for title in samples[0].exported))
     print(f"{'actions':15}" + "".join(f"{len(pairs):15,}" for pairs in times.values()), flush=True)
 
 
-def measure(server: Server, users: list[str], seconds: float) -> None:
+def measure(server: Server, users: list[str], seconds: float) -> list[Sample]:
     clients, rng = Clients(server, users), random.Random(1)
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda user: clients.receive(random.Random(user), user, 0), users))
@@ -181,10 +231,11 @@ def measure(server: Server, users: list[str], seconds: float) -> None:
     idle = users[:math.ceil(len(users) * IDLE_SHARE)]
     with idling(clients, idle), ThreadPoolExecutor(MAX_CONCURRENT_ACTIONS) as pool:
         due, samples = time.monotonic(), []
-        ends = [due + seconds * period / PERIODS for period in range(PERIODS + 1)]
+        periods = max(MIN_PERIODS, math.ceil(seconds / MAX_PERIOD_SECONDS))
+        ends = [due + seconds * period / periods for period in range(periods + 1)]
         while len(samples) < len(ends) and not failures:
             due += rng.expovariate(sum(RATES.values()) * len(users) / 3600)
-            samples += [pool.submit(sample, server, end) for end in ends[len(samples):] if end <= due]
+            samples += [pool.submit(sample, server, ends[0], end) for end in ends[len(samples):] if end <= due]
             time.sleep(max(0, due - time.monotonic()))
             [name] = rng.choices(list(RATES), RATES.values())
             pool.submit(act, name, rng.random(), rng.choice(users), due)
@@ -193,27 +244,58 @@ def measure(server: Server, users: list[str], seconds: float) -> None:
             raise ExceptionGroup("actions failed", failures)
         counts = Counter(clients.recipients[len(users):])
         wait_for(lambda: len(clients.pushed) == sum(counts[user] for user in idle), within=60, what="the idle clients")
-    report(times, ends, [each.result() for each in samples])
+    taken = [each.result() for each in samples]
+    report(times, ends, taken)
     check_inboxes(clients)
+    return taken
+
+
+def summarise(runs: dict[tuple[int, int], list[Sample]], peer: list[Sample] | None) -> None:
+    """`runs` are by nodes and partitions. The goals apply to three nodes."""
+    for (nodes, partitions), samples in runs.items():
+        print(f"\n{nodes} nodes, {partitions} partitions")
+        is_default = (nodes, partitions) == (NODES, PARTITIONS)
+        used = show("  cores", cores(samples[0], samples[-1]))
+        if partitions != PARTITIONS and (fewer := runs.get((nodes, PARTITIONS))):
+            goal = 1.3 if (nodes, partitions) == (NODES, 256) else None
+            show(f"  CPU, times that with {PARTITIONS} partitions", used / cores(fewer[0], fewer[-1]), goal)
+        middle, last = samples[len(samples) // 2], samples[-1]
+        if peer:
+            show(f"  CPU, times {PEER}", used / cores(peer[0], peer[-1]), 0.6 if is_default else None)
+            for each in (middle, last):
+                title = f"  memory after {each.at / 60:.3g} min, times theirs after {peer[-1].at / 60:.3g} min"
+                show(title, each.mib / peer[-1].mib, 1 if is_default else None)
+        show(f"  memory after {last.at / 60:.3g} min, times that after {middle.at / 60:.3g} min", last.mib / middle.mib)
 
 
 def main() -> None:
     options = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("--minutes", type=float, default=5, help="duration for each system")
+    options.add_argument("--peer-minutes", type=float, help="another duration for Postfix and Dovecot")
     options.add_argument("--users", type=int, default=2000, help="mailboxes; the load is proportional")
+    options.add_argument("--nodes", type=int, nargs="+", default=[NODES], help="cluster sizes")
+    options.add_argument("--partitions", type=int, nargs="+", default=[PARTITIONS], help="each runs with each size")
     options.add_argument("--alone", action="store_true", help="leave Postfix and Dovecot out")
     arguments = options.parse_args()
-    if arguments.users < 1 or arguments.minutes <= 0:
-        options.error("--users and --minutes must be positive")
+    peer_minutes = arguments.minutes if arguments.peer_minutes is None else arguments.peer_minutes
+    if min(arguments.users, arguments.minutes, peer_minutes, *arguments.nodes, *arguments.partitions) <= 0:
+        options.error("all numbers must be positive")
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
     names = [f"user{number}" for number in range(arguments.users)]
-    systems = {"Quorumail": quorumail} | ({} if arguments.alone else {"Postfix + Dovecot": postfix_and_dovecot})
-    for title, start in systems.items():
+
+    def run(title: str, start: System, minutes: float) -> list[Sample]:
         print(f"\n{title}", flush=True)
         with tempfile.TemporaryDirectory(prefix="bench-") as directory, start(Path(directory), names) as server:
-            measure(server, [f"{name}@example.org" for name in names], arguments.minutes * 60)
+            samples = measure(server, [f"{name}@example.org" for name in names], minutes * 60)
         os.sync()
+        return samples
+
+    runs = {}
+    for nodes, partitions in itertools.product(arguments.nodes, arguments.partitions):
+        start = partial(quorumail, nodes=nodes, partitions=partitions)
+        runs[nodes, partitions] = run(f"Quorumail, {nodes} nodes, {partitions} partitions", start, arguments.minutes)
+    summarise(runs, None if arguments.alone else run(PEER, postfix_and_dovecot, peer_minutes))
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ import string
 import threading
 import time
 from collections import defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from email.utils import formatdate
 
 from bench import PASSWORD
@@ -35,6 +35,8 @@ class Server:
     submission: list[str]
     imaps: list[str]
     pids: list[int]
+    # The addresses of its metrics.
+    http: list[str] = field(default_factory=list)
 
 
 class Corpus:
