@@ -136,7 +136,9 @@ bench: bench-packages ## Figures in an hour: mail beside Postfix and Dovecot, ba
 	$(BENCH) $(PYTHON) tests/bench/throughput.py
 	$(BENCH) $(PYTHON) tests/bench/bench.py
 	$(BENCH) $(PYTHON) tests/bench/imap.py
-	$(BENCH) $(PYTHON) tests/bench/workday.py
+	$(BENCH) $(PYTHON) tests/bench/workday.py --partitions 16 256
+	$(BENCH) $(PYTHON) tests/bench/office.py
+	$(BENCH) $(PYTHON) tests/bench/email_set.py
 	$(BENCH) $(PYTHON) tests/bench/filtered.py
 	$(BENCH) $(PYTHON) tests/bench/signed.py
 	$(BENCH) $(PYTHON) tests/bench/silent_hosts.py
@@ -167,8 +169,11 @@ BENCH := QUORUMAIL_BIN=$(CARGO_TARGET_DIR)/release
 ON_CLUSTER = status=0; export QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin);
 
 .PHONY: bench-all
-bench-all: bench ## Every figure of docs/benchmarks.md: more than two hours, 20 GiB of disk, nothing else running
-	$(BENCH) $(PYTHON) tests/bench/failover.py --kills 50 --handovers 20
+bench-all: bench ## Every figure of docs/benchmarks.md: more than five hours, 40 GiB of disk, nothing else running
+	$(BENCH) $(PYTHON) tests/bench/failover.py --kills 50 --freezes 20 --handovers 20
+	$(BENCH) $(PYTHON) tests/bench/side_by_side.py
+	$(BENCH) $(PYTHON) tests/bench/workday.py --nodes 7 --partitions 16 256
+	$(BENCH) $(PYTHON) tests/bench/workday.py --minutes 120 --peer-minutes 2
 	$(BENCH) $(PYTHON) tests/bench/imap.py --alone --messages 10000 100000
 	$(BENCH) $(PYTHON) tests/bench/idle.py
 	$(BENCH) $(PYTHON) tests/bench/sweep.py
