@@ -176,7 +176,7 @@ pub fn sample_groups(text: &mut Exposition, groups: &Groups) {
         family.labelled("group", group.0, metrics.applied_index);
     }
     let mut family =
-        text.gauge("group_quiet", "Whether the group is quiescent (idle and sending no messages).");
+        text.gauge("group_quiet", "Whether the group is quiescent (healthy and sending no heartbeats).");
     for (group, metrics) in &node.groups {
         family.labelled("group", group.0, u8::from(metrics.quiet));
     }
