@@ -20,6 +20,7 @@ mod check;
 mod client;
 mod compaction;
 mod corruption;
+mod deposed_leader;
 mod faults;
 mod growth;
 mod inherited;
@@ -185,6 +186,7 @@ async fn history(world: &Arc<World>) {
     for id in world.ids() {
         tokio::spawn(faults::keep_running(world.clone(), id));
     }
+    deposed_leader::check(world).await;
     let mut clients: Vec<_> =
         (0..world.shape.clients).map(|number| tokio::spawn(run_client(world.clone(), number))).collect();
     if reads::is_enabled(world.seed) && world.inheritance.is_none() {

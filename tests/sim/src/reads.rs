@@ -23,7 +23,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Above the numbers of all clients and their mailboxes.
 const FIRST_ID: u64 = 50_000;
 
-/// Whether a run has counters. Most do not, because constant reads keep groups from becoming quiescent.
+/// Whether a run has counters. Most do not, so that their groups are sometimes idle.
 pub(crate) fn is_enabled(seed: u64) -> bool {
     Random::of(seed, FIRST_ID).chance(250)
 }
