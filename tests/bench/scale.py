@@ -5,7 +5,8 @@
 space   One node receives small messages. A client then fetches their envelopes and structures and searches them, which
         builds the digests and the full-text index. All have the same few words, so a vocabulary is not in the figure.
 refill  Three nodes receive messages of 100 KiB. One loses its data directory and is refilled without a rate limit.
-        Needs three times --gib of disk, which must exceed the 1 GiB of log that a node retains."""
+        --gib is the size of a node's compressed mail, and must exceed the 1 GiB of log that a node retains. The rate
+        counts the mail at its full size."""
 
 import argparse
 import contextlib
@@ -87,7 +88,9 @@ def space(messages: int) -> None:
 
 def refill(gib: float) -> None:
     with tempfile.TemporaryDirectory(prefix="scale-") as directory, Dev(directory, resources(), nodes=3) as dev:
-        stored = fill(dev, gib * GIB / TYPICAL, TYPICAL) * TYPICAL
+        stored = 0
+        while metric(dev, 0, "journal_live_bytes") < gib * GIB:
+            stored += fill(dev, 1, TYPICAL) * TYPICAL
         # Otherwise the empty node would replay the logs.
         mail.wait_for(lambda: all(metric(dev, node, "journal_floor_segment") > 1 for node in range(3)), within=180,
                       every=1, what="the purge of the logs")
@@ -99,7 +102,7 @@ def refill(gib: float) -> None:
         began = time.monotonic()
 
         def is_refilled() -> bool:
-            return metric(dev, 2, "group_may_vote") > PARTITIONS and metric(dev, 2, "journal_disk_bytes") >= stored
+            return metric(dev, 2, "group_may_vote") > PARTITIONS and metric(dev, 2, "journal_disk_bytes") >= gib * GIB
 
         mail.wait_for(is_refilled, within=600, every=0.2, what="the refill")
         took = time.monotonic() - began

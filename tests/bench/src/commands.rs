@@ -6,7 +6,10 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde::Serialize;
 
-use crate::line::Lines;
+use crate::{
+    line::Lines,
+    words::{fill, mix, word},
+};
 
 const FOLDER: &str = "commands";
 /// Messages of one MULTIAPPEND while the folder is filled.
@@ -17,8 +20,6 @@ const SINGLE: usize = 1000;
 const THREAD: usize = 5;
 /// One message in this many has the word that SEARCH TEXT looks for.
 const NEEDLE_IN: usize = 100;
-/// Distinct words of the texts.
-const VOCABULARY: u64 = 20_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct CommandsLoad {
@@ -52,20 +53,6 @@ pub(crate) struct Figure {
     results: usize,
 }
 
-/// SplitMix64, so that every server gets the same mail.
-fn mix(seed: u64) -> u64 {
-    let z = seed.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
-}
-
-/// A word of 3 to 10 letters; some are far more frequent than others, as in real text.
-fn word(seed: u64) -> String {
-    let letters = mix(mix(seed) % (1 + mix(!seed) % VOCABULARY));
-    (0..3 + letters % 8).map(|at| char::from(b'a' + ((letters >> (8 + 5 * at)) % 26) as u8)).collect()
-}
-
 fn message(number: usize, size: usize) -> String {
     let (root, seed) = (number - number % THREAD, (number as u64) << 20);
     let (sender, date) = (word(seed), mix(seed));
@@ -84,13 +71,8 @@ fn message(number: usize, size: usize) -> String {
         (date >> 16) % 60,
         if number.is_multiple_of(NEEDLE_IN) { "haystackneedle " } else { "" },
     );
-    let mut words = 0;
-    while text.len() < size {
-        words += 1;
-        text.push_str(&word(seed + words));
-        text.push_str(if words.is_multiple_of(9) { "\r\n" } else { " " });
-    }
-    text + "\r\n"
+    fill(&mut text, seed, size);
+    text
 }
 
 /// How many messages a response names.

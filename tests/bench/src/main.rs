@@ -7,6 +7,7 @@ mod folder;
 mod imap;
 mod line;
 mod smtp;
+mod words;
 
 use clap::{Parser, Subcommand};
 

@@ -12,7 +12,10 @@ use anyhow::bail;
 use clap::Args;
 use serde::Serialize;
 
-use crate::line::Lines;
+use crate::{line::Lines, words};
+
+/// A message begins with this much of one sentence, so that small ones have few distinct words.
+const REPEATED_BYTES: usize = 1024;
 
 /// How long the last message may take to become readable.
 const DELIVERY_PATIENCE: Duration = Duration::from_secs(300);
@@ -138,6 +141,8 @@ async fn sender(
     start: Instant,
 ) -> anyhow::Result<Vec<Latency>> {
     let mut times = Vec::new();
+    // Generating a message takes CPU time from the server, which shares the machine.
+    let text = text(load.size);
     while start.elapsed().as_secs_f64() < load.seconds {
         let turn = next.fetch_add(1, Ordering::Relaxed);
         let recipient = &load.recipients[turn % load.recipients.len()];
@@ -155,7 +160,7 @@ async fn sender(
         for expected in ['2', '2', '3'] {
             lines.reply(expected).await?;
         }
-        let content = message(load.size, recipient);
+        let content = (header(recipient) + &text).into_bytes();
         let sent = Instant::now();
         lines.send(&content).await?;
         lines.reply('2').await?;
@@ -167,14 +172,23 @@ async fn sender(
 
 /// A message of about `size` bytes with the dot that ends it.
 pub(crate) fn message(size: usize, recipient: &str) -> Vec<u8> {
-    let mut text =
-        format!("From: bench@elsewhere.example\r\nTo: {recipient}\r\nSubject: a measured message\r\n\r\n")
-            .into_bytes();
-    while text.len() < size {
-        text.extend_from_slice(b"The quick brown fox jumps over the lazy dog, again and again.\r\n");
+    (header(recipient) + &text(size)).into_bytes()
+}
+
+fn header(recipient: &str) -> String {
+    format!("From: bench@elsewhere.example\r\nTo: {recipient}\r\nSubject: a measured message\r\n\r\n")
+}
+
+/// What follows the header in a message of about `size` bytes.
+fn text(size: usize) -> String {
+    let (mut text, size) = (String::new(), size.saturating_sub(header("user@example.org").len()));
+    while text.len() < size.min(REPEATED_BYTES) {
+        text.push_str("The quick brown fox jumps over the lazy dog, again and again.\r\n");
     }
-    text.extend_from_slice(b".\r\n");
-    text
+    if text.len() < size {
+        words::fill(&mut text, 0, size);
+    }
+    text + ".\r\n"
 }
 
 /// An IMAP session for each recipient; none without `--imap`.
