@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use quorumail_access::disk::{Disk, Marks};
 use quorumail_config::{Config, DiskMarks};
 use quorumail_memory::{Budget, DEFAULT_LIMIT, Plan, cgroup_limit};
+use quorumail_polling::poll_pause;
 use tokio_util::sync::CancellationToken;
 
 /// How often the spool is resized.
@@ -30,7 +31,7 @@ pub(crate) fn size_spool(budget: Arc<Budget>, disk: Arc<Disk>, marks: DiskMarks,
         move || budget.set_free_disk(disk.free().saturating_sub(Marks::new(marks, disk.size()).no_new_mail));
     resize();
     tokio::spawn(async move {
-        while tokio::time::timeout(RESIZE_INTERVAL, stop.cancelled()).await.is_err() {
+        while stop.run_until_cancelled(poll_pause(RESIZE_INTERVAL)).await.is_some() {
             resize();
         }
     });

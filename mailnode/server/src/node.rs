@@ -75,6 +75,7 @@ use quorumail_net::{
 use quorumail_pipeline::{
     Checks, Limits, Pipeline, SieveRedirects, Verdicts, queue::DeliveryQueue, training::Trainer,
 };
+use quorumail_polling::poll_pause;
 use quorumail_quarantine::Quarantine;
 use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{JournalBodies, Store, StoreError};
@@ -533,7 +534,7 @@ impl Node {
                 }
                 changed
             });
-            tokio::time::sleep(READY_INTERVAL).await;
+            poll_pause(READY_INTERVAL).await;
         }
     }
 

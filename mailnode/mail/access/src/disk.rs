@@ -16,6 +16,7 @@ use std::{
 };
 
 use quorumail_config::DiskMarks;
+use quorumail_polling::poll_pause;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -118,7 +119,7 @@ impl Disk {
         disk.look();
         let watched = Arc::clone(&disk);
         tokio::spawn(async move {
-            while tokio::time::timeout(LOOK, stop.cancelled()).await.is_err() {
+            while stop.run_until_cancelled(poll_pause(LOOK)).await.is_some() {
                 let disk = Arc::clone(&watched);
                 // Fails only when the runtime stops.
                 let _ = tokio::task::spawn_blocking(move || disk.look()).await;

@@ -10,6 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use quorumail_message::Address;
 use quorumail_model::{PartitionId, QueueClass, QueueId};
+use quorumail_polling::poll_pause;
 use tokio::{
     sync::{futures::Notified, watch},
     task::{AbortHandle, JoinSet},
@@ -275,7 +276,7 @@ impl LaneTask {
 
     /// Waits for a reason to look again; false when it is time to stop.
     async fn wait(&mut self, (pause, more): (Duration, bool), mut notified: Pin<&mut Notified<'_>>) -> bool {
-        let mut timer = std::pin::pin!(tokio::time::sleep(pause));
+        let mut timer = std::pin::pin!(poll_pause(pause));
         // Not after each single attempt: entries are read in batches.
         let enough = self.attempts.len() / 2;
         loop {

@@ -11,6 +11,7 @@ use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
 use quorumail_consensus::GroupId;
 use quorumail_events::Generated;
 use quorumail_message::Address;
+use quorumail_polling::poll_pause;
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, ListId, ListPost, ListRecord, MailboxId, Op, PostState, QueueEntry, Store,
     StoreError, Timestamp,
@@ -49,12 +50,20 @@ pub async fn run(lists: Arc<Lists>, changed: Arc<Notify>, stop: CancellationToke
             next_tidy = Instant::now() + TIDY;
         }
         let led = lists.groups.partitions().filter(|group| lists.groups.consensus.leads(*group));
-        let work = led.map(|group| partition(&lists, group, tidy, &stop));
+        let led: Vec<GroupId> = led.collect();
+        // One task for all partitions, most of which have nothing to do. An error is logged when it is read again.
+        let has_posts = |store: &Store, group: GroupId| {
+            !store.expanding_posts(group.0, 1).is_ok_and(|posts| posts.is_empty())
+        };
+        let busy = read(&lists, move |store| {
+            Ok(led.into_iter().filter(|group| tidy || has_posts(&store, *group)).collect())
+        });
+        let work = busy.await.into_iter().map(|group| partition(&lists, group, tidy, &stop));
         stream::iter(work.collect::<Vec<_>>()).buffer_unordered(AT_ONCE).collect::<Vec<()>>().await;
         tokio::select! {
             () = stop.cancelled() => {}
             () = notified => drop(tokio::time::timeout(MIN_PAUSE, stop.cancelled()).await),
-            () = tokio::time::sleep(LOOK) => {}
+            () = poll_pause(LOOK) => {}
         }
     }
 }

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
 use quorumail_consensus::GroupId;
+use quorumail_polling::poll_pause;
 use quorumail_store::{
     ACCOUNTS_LEVEL, DEMOTED_REASON, Demotion, FENCED_REASON, Operation, Refusal, TakeoverState,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::archiver::Archiver;
 
@@ -91,7 +92,7 @@ pub fn demoted<'a>(groups: &'a Groups, archiver: &'a Archiver) -> BoxFuture<'a, 
             {
                 tracing::warn!(%error, "failed to remove the seal of a partition; will retry");
             }
-            sleep(POLL_INTERVAL).await;
+            poll_pause(POLL_INTERVAL).await;
         }
     })
 }
@@ -118,7 +119,7 @@ pub fn seal<'a>(
             if let Err(error) = seal_once(groups, archiver).await {
                 tracing::warn!(%error, "failed to update the seals of the demoted cluster; will retry");
             }
-            sleep(POLL_INTERVAL).await;
+            poll_pause(POLL_INTERVAL).await;
         }
     })
 }

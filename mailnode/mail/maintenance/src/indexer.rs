@@ -10,6 +10,7 @@ use std::{
 };
 
 use quorumail_access::disk::Disk;
+use quorumail_polling::poll_pause;
 use quorumail_store::{Change, FolderAddress, FolderId, MailboxId, Store, StoreError};
 use tokio::sync::broadcast::{Receiver, error::TryRecvError};
 use tokio_util::sync::CancellationToken;
@@ -139,7 +140,7 @@ fn is_done(step: Result<bool, StoreError>) -> Result<bool, StoreError> {
 pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
     let mut changes = store.subscribe();
     let (mut queue, mut credit, mut next_sweep) = (Queue::default(), 0.0, Instant::now());
-    while stop.run_until_cancelled(tokio::time::sleep(TICK_INTERVAL)).await.is_some() {
+    while stop.run_until_cancelled(poll_pause(TICK_INTERVAL)).await.is_some() {
         store.pause_search_indexing(disk.is_nearly_full());
         if Instant::now() >= next_sweep {
             queue.sweep();

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
 use quorumail_consensus::GroupId;
 use quorumail_lists::{policy::BOUNCES_ADD_UP_MILLIS, worker::HELD_DAYS};
+use quorumail_polling::poll_pause;
 use quorumail_store::{
     Applied, MailboxId, MailboxRecord, Op, Operation, PartitionId, Store, StoreError, SubscriberChange,
 };
@@ -44,7 +45,7 @@ pub async fn run(groups: Arc<Groups>, keep: Duration, metrics: DeletedMailMetric
     let between = (keep / 10).clamp(LOOK_AT_DELETED[0], LOOK_AT_DELETED[1]);
     let (mut next_look, mut next_bounces) = (Instant::now(), Instant::now());
     let mut postponed = HashMap::new();
-    while tokio::time::timeout(LOOK, stop.cancelled()).await.is_err() {
+    while stop.run_until_cancelled(poll_pause(LOOK)).await.is_some() {
         copy_legal_holds(&groups).await;
         if groups.consensus.leads(DIRECTORY) {
             purge_due(&groups, &mut postponed).await;
@@ -79,9 +80,20 @@ async fn due<T: Send + 'static>(
     }
 }
 
+/// The partitions that this node leads and that pass the test. One task tests all of them.
+async fn led_partitions(
+    groups: &Groups,
+    test: impl Fn(&Store, GroupId) -> bool + Send + 'static,
+) -> Vec<GroupId> {
+    let led: Vec<GroupId> = groups.partitions().filter(|group| groups.consensus.leads(*group)).collect();
+    due(groups, move |store| Ok(led.into_iter().filter(|group| test(store, *group)).collect())).await
+}
+
 /// Lifts holds in the partitions, and places those whose put was interrupted.
 async fn copy_legal_holds(groups: &Groups) {
-    for group in groups.partitions().filter(|group| groups.consensus.leads(*group)) {
+    // An error is logged when the partition is read again.
+    let differs = |store: &Store, group| !differing_holds(store, group).is_ok_and(|holds| holds.is_empty());
+    for group in led_partitions(groups, differs).await {
         let differing = due(groups, move |store| differing_holds(store, group)).await;
         // An outdated replica of the directory must not lift a hold.
         if differing.is_empty() || groups.directory_is_current().await.is_err() {
@@ -168,12 +180,9 @@ async fn forget_bounces(groups: &Groups) -> bool {
 /// Drops chunks that were not taken. Nothing is proposed where there are none, so that idle partitions stay quiet.
 async fn drop_chunks(groups: &Groups) {
     let before = groups::now().plus_millis(-UPLOAD_MILLIS);
-    for group in groups.partitions().filter(|group| groups.consensus.leads(*group)) {
-        let store = groups.store.clone();
-        let stale = tokio::task::spawn_blocking(move || store.has_uploads_before(group.0, before)).await;
-        if !matches!(stale, Ok(Ok(true))) {
-            continue;
-        }
+    let is_stale =
+        move |store: &Store, group: GroupId| store.has_uploads_before(group.0, before).unwrap_or(false);
+    for group in led_partitions(groups, is_stale).await {
         let op = Op::DropChunks(before);
         match groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await {
             Ok(_) => tracing::info!(group = group.0, "dropped chunks of incomplete messages"),

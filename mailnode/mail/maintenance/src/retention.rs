@@ -9,6 +9,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, Groups, INBOX};
 use quorumail_consensus::GroupId;
+use quorumail_polling::poll_pause;
 use quorumail_store::{
     Applied, FolderId, FolderInfo, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, Octets, Op, Query, Quota,
     Refusal, Reply, Retention, SpecialUse, Timestamp, Uid,
@@ -45,7 +46,7 @@ pub async fn run(groups: Arc<Groups>, metrics: MailboxCareMetrics, stop: Cancell
     let rounds = async {
         let mut schedule = HashMap::new();
         loop {
-            sleep(ROUND_INTERVAL).await;
+            poll_pause(ROUND_INTERVAL).await;
             if groups.consensus.level() >= MAILBOX_DATA_LEVEL {
                 schedule = round(&groups, &metrics, &schedule).await;
             }

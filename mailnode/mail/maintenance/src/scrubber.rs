@@ -19,6 +19,7 @@ use std::{
 use quorumail_config as config;
 use quorumail_consensus::Consensus;
 use quorumail_journal::{Journal, Position};
+use quorumail_polling::poll_pause;
 use quorumail_replica::{Looked, Rot, leave_behind, look};
 use quorumail_store::{Findings, JournalBodies, Repair as _, Store};
 use serde::{Deserialize, Serialize};
@@ -174,8 +175,7 @@ impl Scrubbing {
             }
             let rate = bytes_per_second();
             if rate == 0 || !progress.is_due(scrub.options.every, unix_seconds()) {
-                // An elapsed time is the normal case.
-                let _ = tokio::time::timeout(LOOK, stop.cancelled()).await;
+                stop.run_until_cancelled(poll_pause(LOOK)).await;
                 continue;
             }
             let (on, until) = (Arc::clone(&scrub), stop.clone());

@@ -16,15 +16,13 @@ use quorumail_calendars::{
     outbox::{self, Mail},
 };
 use quorumail_compose::{Message, Part};
+use quorumail_polling::poll_pause;
 use quorumail_screening::Assessment;
 use quorumail_store::{
     Change, CommandId, Flags, MailboxId, MailboxRecord, Op, Quota, RecordQuery,
     mailbox_data::{self, INVITATION_OUTBOX_PREFIX},
 };
-use tokio::{
-    sync::broadcast::error::TryRecvError,
-    time::{Instant, sleep},
-};
+use tokio::{sync::broadcast::error::TryRecvError, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Pipeline, Rejection};
@@ -68,7 +66,7 @@ pub async fn run(pipeline: Arc<Pipeline>, stop: CancellationToken) {
             (groups.store.subscribe(), Vec::new(), false, Instant::now());
         let mut due: HashMap<MailboxId, Instant> = HashMap::new();
         loop {
-            sleep(CHECK_INTERVAL).await;
+            poll_pause(CHECK_INTERVAL).await;
             let (now, mut changed) = (Instant::now(), HashSet::new());
             for _ in 0..changes.len() {
                 match changes.try_recv() {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorumail_polling::poll_pause;
+
 use crate::components::Components;
 use crate::node_core::Core;
 use crate::replica::bootstrap::bootstrap;
@@ -57,7 +59,7 @@ async fn spread_topology(core: Arc<Core>, handshake: Arc<Handshake>, incarnation
                     return;
                 }
             }
-            () = tokio::time::sleep(TOPOLOGY_INTERVAL) => {}
+            () = poll_pause(TOPOLOGY_INTERVAL) => {}
         }
     }
 }

@@ -15,8 +15,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use quorumail_polling::poll_pause;
 use quorumail_store::{Directory, MovePhase, Op, Outcome, PartitionId};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 pub use crate::locate::{Gap, MailboxCopies};
 use crate::{driver::Driver, pace::Pace};
@@ -118,7 +119,7 @@ pub async fn run<C: Cluster>(cluster: &C, settings: &Settings) {
     let pace = Pace::new(settings.bytes_per_second);
     loop {
         drive_all(cluster, settings, &pace).await;
-        sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
     }
 }
 

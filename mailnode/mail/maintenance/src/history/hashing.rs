@@ -7,6 +7,7 @@ use std::{
 
 use quorumail_access::groups::Groups;
 use quorumail_consensus::GroupId;
+use quorumail_polling::poll_pause;
 use quorumail_store::{
     BodyId, FetchedBodies, HISTORY_LEVEL, HashedBody, HistoryStep, MAX_HASHED_BODIES, Store, StoreError,
     WantedBodies, hash_body,
@@ -27,7 +28,7 @@ const PAUSES: Pauses = Pauses { busy: 9, idle: 1 };
 /// Never returns.
 pub(super) async fn run(groups: &Groups) {
     while groups.consensus.level() < HISTORY_LEVEL {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
     }
     let (begun, mut throttle) = (Instant::now(), Throttle::new(groups.store.subscribe()));
     // By group, when its next pass is due; `None` once all its bodies have a hash.
@@ -48,7 +49,7 @@ pub(super) async fn run(groups: &Groups) {
                 due.insert(group, (result.is_err() || !is_settled).then_some(next));
             }
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use quorumail_access::groups::{CommandFailure, DIRECTORY, Groups};
+use quorumail_polling::poll_pause;
 use quorumail_store::{Applied, Fork, HistoryStep, MailboxId, PartitionId};
 
 use super::propose;
@@ -14,7 +15,7 @@ const MAILBOXES_AT_ONCE: usize = 16;
 /// Never returns.
 pub(super) async fn run(groups: &Groups) {
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
         let pending = groups.directory().fork().filter(|fork| !fork.is_renewed);
         if let Some(fork) = pending.filter(|_| groups.consensus.leads(DIRECTORY))
             && let Err(error) = renew_all(groups, &fork).await

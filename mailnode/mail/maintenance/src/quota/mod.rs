@@ -24,6 +24,7 @@ use quorumail_access::{
 use quorumail_consensus::GroupId;
 use quorumail_events::{Generated, Stored};
 use quorumail_message::Domain;
+use quorumail_polling::poll_pause;
 use quorumail_store::{
     Change, CommandId, Flags, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, Op, Query, QueueId, Quota,
     RecordCondition, RecordQuery, RecordWrite, Reply, Store, StoredRecord, Usage, mailbox_data,
@@ -61,7 +62,7 @@ pub async fn run(
     let warner = Warner { groups, hostname, metrics };
     let rounds = async {
         loop {
-            sleep(CHECK_INTERVAL).await;
+            poll_pause(CHECK_INTERVAL).await;
             if warner.groups.consensus.level() < MAILBOX_DATA_LEVEL {
                 continue;
             }

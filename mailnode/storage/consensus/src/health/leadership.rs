@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use quorumail_polling::poll_pause;
 use quorumail_proto::peer::Standing;
 use tokio::time::Instant;
 
@@ -56,7 +57,7 @@ impl TransferState {
 pub(crate) async fn supervise(core: Arc<Core>, handshake: Arc<Handshake>) {
     let mut watched: BTreeMap<GroupId, TransferState> = BTreeMap::new();
     loop {
-        tokio::time::sleep(SUPERVISION_INTERVAL).await;
+        poll_pause(SUPERVISION_INTERVAL).await;
         for group in &core.groups() {
             if group.stop.is_cancelled() {
                 continue;

@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorumail_polling::next_poll;
 use quorumail_proto::peer::{PulseEcho, PulseFrame, QuietGroup, QuietGroups};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -152,8 +153,10 @@ async fn send(
     mut echoes: Streaming<PulseEcho>,
     mut pulses: PulseBuilder<'_>,
 ) -> String {
-    let mut ticks = tokio::time::interval(core.config.pulse_interval());
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    // The first pulse went with the request. The next is due within an interval, together with those to other peers.
+    let interval = core.config.pulse_interval();
+    let mut ticks = tokio::time::interval_at(next_poll(interval) - interval, interval);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         tokio::select! {
             biased;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorumail_journal::Stats;
+use quorumail_polling::poll_pause;
 use tokio::time::Instant;
 
 use crate::health::disk_health::DiskReport;
@@ -122,7 +123,7 @@ pub(crate) async fn watch(core: Arc<Core>, handshake: Arc<Handshake>) {
     let mut judge = SlowDiskDetector::new(core.journal.stats());
     let mut tried = BTreeMap::new();
     loop {
-        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        poll_pause(SAMPLE_INTERVAL).await;
         if judge.sample(core.journal.stats(), Instant::now()) {
             let us = judge.median().map_or(0, |sync| u64::try_from(sync.as_micros()).unwrap_or(u64::MAX));
             core.disk.set_sync_us(us);

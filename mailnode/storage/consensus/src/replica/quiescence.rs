@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
+use quorumail_polling::poll_pause;
 use quorumail_proto::peer::QuietGroup;
 use tokio::time::Instant;
 
@@ -225,7 +226,7 @@ struct Seen {
 pub(crate) async fn run(core: Arc<Core>) {
     let mut seen: BTreeMap<GroupId, Seen> = BTreeMap::new();
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
         for group in core.groups() {
             let first = || Seen { activity: 0, calm_since: Instant::now(), progress: None };
             check(&core, &group, seen.entry(group.id).or_insert_with(first)).await;

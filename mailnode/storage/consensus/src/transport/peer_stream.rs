@@ -18,9 +18,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
+use quorumail_polling::next_poll;
 use quorumail_proto::peer::{LaneFrames, LaneReplies, forward_reply, lane_frame, lane_reply};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
+use tokio::time::{Interval, MissedTickBehavior, interval_at, timeout};
 
 use crate::machine::NodeId;
 use crate::transport::wire::MAX_MESSAGE_BYTES;
@@ -141,7 +142,7 @@ where
 }
 
 fn keepalive_ticks() -> Interval {
-    let mut ticks = interval_at(Instant::now() + KEEPALIVE_INTERVAL, KEEPALIVE_INTERVAL);
+    let mut ticks = interval_at(next_poll(KEEPALIVE_INTERVAL), KEEPALIVE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }

@@ -1,0 +1,45 @@
+//! Pauses for tasks that poll. Waking a thread costs far more than a poll that finds nothing, so all such tasks of a
+//! process wake at the same instants.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::{Instant, sleep_until};
+
+static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// Waits between two polls that are `interval` apart on average: at least half of it, and at most one and a half.
+/// Intervals should be multiples of each other.
+pub async fn poll_pause(interval: Duration) {
+    sleep_until(next_poll(interval)).await;
+}
+
+/// The end of a [`poll_pause`] that begins now.
+pub fn next_poll(interval: Duration) -> Instant {
+    let now = Instant::now();
+    match Handle::current().runtime_flavor() {
+        // The simulation has a clock of its own, and must repeat exactly.
+        RuntimeFlavor::CurrentThread => now + interval,
+        _ => now + pause(now.duration_since(*ORIGIN), interval),
+    }
+}
+
+/// The time from `elapsed` to the first multiple of `interval` that is at least half an interval away.
+fn pause(elapsed: Duration, interval: Duration) -> Duration {
+    let past = (elapsed + interval / 2).as_nanos() % interval.as_nanos().max(1);
+    interval + interval / 2 - Duration::from_nanos(u64::try_from(past).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_ends_at_a_multiple_of_its_interval_and_is_never_short() {
+        let ms = Duration::from_millis;
+        for (elapsed, end) in [(0, 250), (3, 250), (124, 250), (125, 500), (249, 500), (1001, 1250)] {
+            assert_eq!(ms(elapsed) + pause(ms(elapsed), ms(250)), ms(end), "{elapsed}");
+        }
+    }
+}
