@@ -23,9 +23,14 @@ async fn append(imap: &mut Imap, message: &str) {
         .await;
 }
 
-/// Numbered lines, so that a misplaced piece is noticed.
+/// Lines of pseudo-random digits, so that a misplaced piece is noticed. They compress to about half.
 fn lines(len: usize) -> String {
-    (0..len / 100).map(|line| format!("{line:098}\r\n")).collect()
+    let mut state = 1_u64;
+    let mut digits = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        format!("{:014x}", state >> 8)
+    };
+    (0..len / 100).map(|_| std::iter::repeat_with(&mut digits).take(7).collect::<String>() + "\r\n").collect()
 }
 
 fn base64(content: &str) -> String {
@@ -125,7 +130,7 @@ async fn a_small_read_of_a_large_message_reads_little() {
     let message = with_attachment(&attachment);
     append(&mut imap, &message).await;
     imap.ok("SELECT INBOX").await;
-    assert!(reading(&cluster, &mut imap, "FETCH 1 BODY.PEEK[]").await.1 > 8_000_000, "reads are counted");
+    assert!(reading(&cluster, &mut imap, "FETCH 1 BODY.PEEK[]").await.1 > 4_000_000, "reads are counted");
     for (item, expected, limit) in [
         ("BODY.PEEK[HEADER.FIELDS (SUBJECT)]", "Subject: report\r\n\r\n", 8 * KIB),
         ("BODY.PEEK[1]", "Gr=C3=BC=C3=9Fe=\r\n!", 100 * KIB),

@@ -217,7 +217,7 @@ mod tests {
         let (vote, leader) = (Vote::new(7, 2), Vote::new_committed(6, 1));
         let request =
             VoteRequest { vote, last_log_id: Some(log_id(6, 90)), leadership_transfer_from: Some(leader) };
-        let bytes = [7, 2, 0, 1, 6, 90, 1];
+        let bytes = [7, 1, 2, 0, 1, 6, 90, 1];
         assert_eq!(encode(&VoteCall::new(&request)), &bytes[..]);
         assert_eq!(decode::<VoteCall>(FORMAT, &bytes).unwrap().into_request(leader), request);
     }

@@ -150,6 +150,7 @@ async fn the_requests_for_an_idle_source_do_not_grow_with_its_partitions_or_runs
         assert_eq!(reads, u64::from(NODES * 60_000 / POLL_MILLIS), "each poll reads only the reports");
         assert!(pair.lag_millis() <= 2000);
         assert_eq!(pair.position(0), pair.source.next[0] - 1);
+        tokio::time::resume();
     }
 }
 
