@@ -4,7 +4,7 @@
 //! frames are independent and have checksums. The body's length is recorded elsewhere, and determines the number of
 //! frames and the length of their contents. The compressed form is always shorter than the body.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Mutex};
 
 use bytes::Bytes;
 use zstd::bulk::{Compressor, Decompressor};
@@ -19,6 +19,35 @@ const MAX_BYTES: usize = 64 << 20;
 const MIN_SAVING_DIVISOR: usize = 10;
 const ZSTD_LEVEL: i32 = 3;
 const TABLE_ENTRY_BYTES: usize = 4;
+/// Contexts of each kind that are kept. One for compression has about 1 MiB.
+const MAX_IDLE_CONTEXTS: usize = 4;
+
+static COMPRESSORS: Contexts<Compressor<'static>> = Contexts(Mutex::new(Vec::new()));
+static DECOMPRESSORS: Contexts<Decompressor<'static>> = Contexts(Mutex::new(Vec::new()));
+
+/// Idle contexts of zstd. Creating one asks the processor for its features, which in a virtual machine takes longer
+/// than decompressing a small message. One for each thread would cost too much memory.
+struct Contexts<T>(Mutex<Vec<T>>);
+
+impl<T> Contexts<T> {
+    fn take(&self) -> Option<T> {
+        self.0.lock().ok()?.pop()
+    }
+
+    fn put(&self, context: T) {
+        if let Ok(mut idle) = self.0.lock()
+            && idle.len() < MAX_IDLE_CONTEXTS
+        {
+            idle.push(context);
+        }
+    }
+}
+
+fn new_compressor() -> Option<Compressor<'static>> {
+    let mut compressor = Compressor::new(ZSTD_LEVEL).ok()?;
+    compressor.include_checksum(true).ok()?;
+    Some(compressor)
+}
 
 fn table_bytes(len: usize) -> usize {
     len.div_ceil(FRAME_BYTES) * TABLE_ENTRY_BYTES
@@ -30,15 +59,14 @@ pub fn compress(body: &[u8]) -> Option<Bytes> {
     if !(MIN_BYTES..=MAX_BYTES).contains(&body.len()) {
         return None;
     }
-    // Not kept between calls: that would cost memory in every thread of the blocking pool.
-    let mut compressor = Compressor::new(ZSTD_LEVEL).ok()?;
-    compressor.include_checksum(true).ok()?;
+    let mut compressor = COMPRESSORS.take().or_else(new_compressor)?;
     let mut stored = vec![0; table_bytes(body.len())];
     for (number, content) in body.chunks(FRAME_BYTES).enumerate() {
         stored.extend_from_slice(&compressor.compress(content).ok()?);
         let end = u32::try_from(stored.len()).ok()?;
         stored[number * TABLE_ENTRY_BYTES..][..TABLE_ENTRY_BYTES].copy_from_slice(&end.to_le_bytes());
     }
+    COMPRESSORS.put(compressor);
     (stored.len() <= body.len() - body.len() / MIN_SAVING_DIVISOR).then(|| stored.into())
 }
 
@@ -81,7 +109,7 @@ pub fn decompress_range(
     let stored = read(bounds[0]..bounds[frames.len()])?;
     let first = frames.start * FRAME_BYTES;
     let mut plain = vec![0_u8; len.min(frames.end * FRAME_BYTES) - first];
-    let mut decompressor = Decompressor::default();
+    let mut decompressor = DECOMPRESSORS.take().unwrap_or_default();
     for (number, content) in plain.chunks_mut(FRAME_BYTES).enumerate() {
         let frame = stored.get(bounds[number] - bounds[0]..bounds[number + 1] - bounds[0]);
         // zstd writes no more than fits, whatever the frame claims.
@@ -90,6 +118,7 @@ pub fn decompress_range(
             return Err(format!("frame {} of a compressed body is damaged", frames.start + number));
         }
     }
+    DECOMPRESSORS.put(decompressor);
     let wanted = start - first..end - first;
     // A slice would keep whole frames in memory, for example one for each header of a page of messages.
     Ok(match wanted.len() < plain.len() / 2 {
