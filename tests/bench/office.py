@@ -6,7 +6,8 @@ Mail counts once for each recipient, as quotas count it. 77% of its bytes are at
 further recipients. It arrives over SMTP, and the disk is examined once the servers have stopped writing.
 
 "Written" is the kernel's count for the server's processes, so a page that is synced twice counts twice. "Allocated" is
-the growth of the blocks that its files occupy, spare segments included. Use a disk: tmpfs counts no writes."""
+all blocks that its files occupy at the end, so it includes the unused part of each journal segment of 64 MiB. Use a
+disk: tmpfs counts no writes."""
 
 import argparse
 import base64
@@ -119,7 +120,6 @@ def measure(start: System, names: list[str], mails: list[Mail], parts: dict[str,
 
         def counts() -> dict[str, float]:
             found: dict[str, float] = {"written": written_when_quiet(server, size)}
-            found |= {title: allocated(Path(directory), pattern) for title, pattern in parts.items()}
             appended = exported_mib(server, {"appended to the journal": "quorumail_journal_bytes_total"})
             return found | {title: mib * 2**20 for title, mib in appended.items()}
 
@@ -128,9 +128,10 @@ def measure(start: System, names: list[str], mails: list[Mail], parts: dict[str,
         deliver(clients, [([user], b"Subject: first\r\n\r\nfirst\r\n") for user in users])
         before = counts()
         deliver(clients, mails)
-        after = counts()
+        used = {title: count - before[title] for title, count in counts().items()}
+        used |= {title: allocated(Path(directory), pattern) for title, pattern in parts.items()}
     os.sync()
-    return {title: (after[title] - before[title]) / size for title in after}
+    return {title: count / size for title, count in used.items()}
 
 
 def main() -> None:
@@ -147,7 +148,7 @@ def main() -> None:
     print("bytes per byte of mail", flush=True)
     parts = {"allocated": "data/node-*/data", "allocated by the journal": "data/node-*/data/journal"}
     for title, value in measure(quorumail, names, mails, parts).items():
-        show(f"  one of {NODES} replicas, {title}", value / NODES, GOAL if title in ("written", "allocated") else None)
+        show(f"  one of {NODES} replicas, {title}", value / NODES, GOAL if title == "written" else None)
     if not options.alone:
         for title, value in measure(postfix_and_dovecot, names, mails, {"allocated": "dovecot"}).items():
             show(f"  {PEER}, {title}", value)
