@@ -23,13 +23,18 @@ async fn append(imap: &mut Imap, message: &str) {
         .await;
 }
 
+fn pseudo_random() -> impl FnMut() -> u64 {
+    let mut state = 1_u64;
+    move || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        state >> 8
+    }
+}
+
 /// Lines of pseudo-random digits, so that a misplaced piece is noticed. They compress to about half.
 fn lines(len: usize) -> String {
-    let mut state = 1_u64;
-    let mut digits = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        format!("{:014x}", state >> 8)
-    };
+    let mut random = pseudo_random();
+    let mut digits = || format!("{:014x}", random());
     (0..len / 100).map(|_| std::iter::repeat_with(&mut digits).take(7).collect::<String>() + "\r\n").collect()
 }
 
@@ -124,24 +129,42 @@ async fn reading(cluster: &Cluster, imap: &mut Imap, command: &str) -> (String, 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_read_of_a_large_message_reads_little() {
-    let cluster = start(1).await;
-    let mut imap = login(&cluster, 0).await;
-    let attachment = lines(8 << 20);
-    let message = with_attachment(&attachment);
+    // With such a mix of one and two bytes, UTF-8 does not compress.
+    let mut random = pseudo_random();
+    let character = |_| match random() {
+        number if number % 3 == 0 => char::from_u32(0x80 + (number / 3 % 0x780) as u32).unwrap(),
+        number => char::from(0x0e + (number / 3 % 0x72) as u8),
+    };
+    check_small_reads(&(0..6 << 20).map(character).collect::<String>(), 8_000_000, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_read_of_a_compressed_message_reads_at_most_one_frame_more() {
+    check_small_reads(&lines(8 << 20), 4_000_000, 64 * KIB).await;
+}
+
+/// The attachment takes more than `stored` bytes on disk. Reading a part may take `slack` more than its limit.
+async fn check_small_reads(attachment: &str, stored: u64, slack: u64) {
+    let cluster = &start(1).await;
+    let mut imap = login(cluster, 0).await;
+    let piece = |text: &str, at: usize, len: usize| {
+        String::from_utf8_lossy(&text.as_bytes()[at..][..len]).into_owned()
+    };
+    let message = with_attachment(attachment);
     append(&mut imap, &message).await;
     imap.ok("SELECT INBOX").await;
-    assert!(reading(&cluster, &mut imap, "FETCH 1 BODY.PEEK[]").await.1 > 4_000_000, "reads are counted");
+    assert!(reading(cluster, &mut imap, "FETCH 1 BODY.PEEK[]").await.1 > stored, "reads are counted");
     for (item, expected, limit) in [
         ("BODY.PEEK[HEADER.FIELDS (SUBJECT)]", "Subject: report\r\n\r\n", 8 * KIB),
         ("BODY.PEEK[1]", "Gr=C3=BC=C3=9Fe=\r\n!", 100 * KIB),
         ("BINARY.PEEK[1]", "Grüße!", 100 * KIB),
         ("BODY.PEEK[3]", "last", 100 * KIB),
-        ("BODY.PEEK[2]<4160000.65536>", &attachment[4_160_000..][..65_536], 200 * KIB),
-        ("BODY.PEEK[]<5000000.1000>", &message[5_000_000..][..1000], 100 * KIB),
+        ("BODY.PEEK[2]<4160000.65536>", &piece(attachment, 4_160_000, 65_536), 200 * KIB),
+        ("BODY.PEEK[]<5000000.1000>", &piece(&message, 5_000_000, 1000), 100 * KIB),
     ] {
-        let (response, read) = reading(&cluster, &mut imap, &format!("FETCH 1 {item}")).await;
+        let (response, read) = reading(cluster, &mut imap, &format!("FETCH 1 {item}")).await;
         assert!(response.ends_with(&format!("}}\r\n{expected})\r\n")), "{item}");
-        assert!(read < limit, "{item} read {read} bytes");
+        assert!(read < limit + slack, "{item} read {read} bytes");
     }
 }
 
