@@ -116,18 +116,19 @@ impl Group {
 
     /// Handles a peer's offer, or its absence.
     fn receive_offer(&self, peer: NodeId, offer: Option<Mark>) {
+        // Decided before the phase is locked. If the leader changes meanwhile, the next check wakes the group.
+        let is_accepted = offer.is_some() && offer == self.quiet.acceptance(peer);
+        let offer = offer.filter(|offer| is_accepted || self.agrees(peer, *offer));
+        // A replica with entries that it cannot apply stays awake, so that the leader sends it heartbeats.
+        let may_follow =
+            offer.is_some() && !is_accepted && self.progress().is_some_and(|now| now.is_complete());
         let mut phase = self.quiet.phase.lock();
         match (&mut *phase, offer) {
-            (Phase::Following { leader, mark, dismissed }, offer) if *leader == peer => {
-                match offer.filter(|offer| offer == mark || self.agrees(peer, *offer)) {
-                    Some(offer) => (*mark, *dismissed) = (offer, None),
-                    None => _ = dismissed.get_or_insert_with(Instant::now),
-                }
-            }
-            // A replica with entries that it cannot apply stays awake, so that the leader sends it heartbeats.
-            (Phase::Awake, Some(offer))
-                if self.agrees(peer, offer) && self.progress().is_some_and(|now| now.is_complete()) =>
-            {
+            (Phase::Following { leader, mark, dismissed }, offer) if *leader == peer => match offer {
+                Some(offer) => (*mark, *dismissed) = (offer, None),
+                None => _ = dismissed.get_or_insert_with(Instant::now),
+            },
+            (Phase::Awake, Some(offer)) if may_follow => {
                 *phase = Phase::Following { leader: peer, mark: offer, dismissed: None };
                 self.quiet.asleep.store(true, Ordering::SeqCst);
                 self.elections.suspend(&self.raft, true);

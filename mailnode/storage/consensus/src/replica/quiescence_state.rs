@@ -32,6 +32,8 @@ pub(crate) enum Phase {
 /// Whether a group is quiet, at one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Quiet {
+    /// Locked while the engine's metrics or the leader are borrowed. Its holder must therefore borrow neither: a borrow
+    /// waits for a waiting writer, which waits for the earlier borrow.
     pub(crate) phase: Mutex<Phase>,
     /// Whether the phase is not `Awake`.
     pub(crate) asleep: AtomicBool,
