@@ -339,10 +339,19 @@ pub fn chain(from: Point, runs: &[RunInfo]) -> Vec<&RunInfo> {
     let (mut index, mut at, mut chain) = (from.log_index, from.at, Vec::new());
     let mut best: Option<&RunInfo> = None;
     loop {
+        let mut report: Option<&RunInfo> = None;
         while let Some(run) = waiting.next_if(|run| run.first <= index.saturating_add(1)) {
+            if run.is_empty() && run.last == index && run.last_at > report.map_or(at, |other| other.last_at) {
+                report = Some(run);
+            }
             if best.is_none_or(|best| (best.last, best.last_at) < (run.last, run.last_at)) {
                 best = Some(run);
             }
+        }
+        // A report stays true when a run with an earlier time follows, such as the blank entry of an election.
+        if let Some(report) = report.filter(|report| best.is_some_and(|best| best.last_at < report.last_at)) {
+            at = report.last_at;
+            chain.push(report);
         }
         match best {
             Some(run) if run.last > index || (run.last == index && run.last_at > at) => {
@@ -579,6 +588,14 @@ mod tests {
 
     fn window(earliest: i64, latest: i64) -> Window {
         Window { earliest: Timestamp(earliest), latest: Timestamp(latest) }
+    }
+
+    #[test]
+    fn a_run_without_commands_does_not_shorten_the_window() {
+        let backup = [Point { log_index: 8, at: Timestamp(10) }];
+        let (report, blank) = (run(9, 8, 50), run(9, 9, 0));
+        assert_eq!(windows(&backup, &[report.clone(), blank.clone()]), [window(10, 50)]);
+        assert_eq!(windows(&backup, &[blank, report, run(10, 12, 60)]), [window(10, 60)]);
     }
 
     #[test]
