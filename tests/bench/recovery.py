@@ -184,7 +184,8 @@ def idle_standby(max_lag: int, window: float) -> None:
         sites.standby().wait_until("following", TIMEOUT)
         both = requests_per_minute(sites, window)
         show(f"idle standby of three nodes, maxLag {max_lag} s: requests a minute", both[0] - alone[0])
-        show("  of these, listings", both[1] - alone[1], 20)
+        show("  of these, listings", both[1] - alone[1])
+        show("    on each node", (both[1] - alone[1]) / len(primary.nodes), 20)
         show("  requests of the idle primary", alone[0])
 
 

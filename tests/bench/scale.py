@@ -3,7 +3,7 @@
     QUORUMAIL_BIN=target/release python3 tests/bench/scale.py [--messages 300000] [--gib 1.5] [--cases space refill]
 
 space   One node receives small messages. A client then fetches their envelopes and structures and searches them, which
-        builds the digests and the full-text index. All have the same few words, so a vocabulary is not in the figure.
+        builds the digests and the full-text index. Each has about 1 KiB of text, from a vocabulary of 20,000 words.
 refill  Three nodes receive messages of 100 KiB. One loses its data directory and is refilled without a rate limit.
         --gib is the size of a node's compressed mail, and must exceed the 1 GiB of log that a node retains. The rate
         counts the mail at its full size."""
