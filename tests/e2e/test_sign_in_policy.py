@@ -217,3 +217,19 @@ def test_each_deadline_outlasts_a_restart_and_a_lost_cluster_and_only_a_reset_re
         turn_on(signed_in(dev, ALICE))
         change(dev, ALICE, console.json("mailbox", "reset", ALICE, "--turn-off-totp")["password"], NEW)
         assert deadline(dev, ALICE, NEW) > first
+
+
+@pytest.mark.long
+def test_a_user_of_a_mail_program_gets_each_reminder_once(tmp_path):
+    def reminders(address):
+        with login(console.dev.node(0)["imaps"], address, PASSWORD) as client:
+            client.select()
+            return len(client.search(None, 'SUBJECT "two-step" BODY "your password stops working"')[1][0].split())
+
+    resources = policy(ALICE, required("14d"))
+    with Console(tmp_path, resources=resources) as console:
+        eventually(lambda: reminders(ALICE) == 1, within=120)
+        assert reminders(BOB) == 0
+    with Console(tmp_path, resources=[*resources, *policy(BOB, required("2d"))]) as console:
+        eventually(lambda: reminders(BOB) == 1, within=120)
+        assert reminders(ALICE) == 1

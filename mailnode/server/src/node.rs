@@ -65,9 +65,9 @@ use quorumail_filter::Filters;
 use quorumail_journal::{Journal, Options};
 use quorumail_lists::Lists;
 use quorumail_maintenance::{
-    archiver::Archiver, cold, compactor::Compaction, demotion, janitor, mail_load::MailLoad,
-    mounted::Mounted, quota, remote::RemoteBodies, repairer::Repairer, retention, scrubber::Scrubbing,
-    startup, welcome,
+    archiver::Archiver, cold, compactor::Compaction, demotion, enrolment_reminders, janitor,
+    mail_load::MailLoad, mounted::Mounted, quota, remote::RemoteBodies, repairer::Repairer, retention,
+    scrubber::Scrubbing, startup, welcome,
 };
 use quorumail_memory::Plan;
 use quorumail_net::{
@@ -672,6 +672,8 @@ impl Mail {
         // A rehearsal's mail is compared with the backup.
         if !self.is_rehearsal {
             tasks.spawn(retention::run(Arc::clone(&groups), care.clone(), stop.clone()));
+            let (auth, config) = (Arc::clone(&self.auth), Arc::clone(&self.config));
+            tasks.spawn(enrolment_reminders::run(Arc::clone(&groups), auth, config, stop.clone()));
         }
         tasks.spawn(welcome::run(Arc::clone(&groups), Arc::clone(&self.config), stop.clone()));
         tasks.spawn(quota::run(groups, self.config.hostname.clone(), care, stop.clone()));

@@ -2,25 +2,19 @@
 //!
 //! Not at its creation: an import or a restore keeps the UIDs of its source only in a folder that is still empty.
 //!
-//! A partition's leader follows the logins that the directory records. It appends the message under a command id
-//! derived from the mailbox and then marks the mailbox, so a new leader repeats at most a command that applies once.
+//! A partition's leader follows the logins that the directory records.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use quorumail_access::{
-    data::MailboxData,
-    groups::{self, Groups, INBOX},
-};
+use quorumail_access::groups::{self, Groups};
 use quorumail_compose::{Message, Part};
 use quorumail_config::Config;
-use quorumail_events::{Generated, Stored};
 use quorumail_message::Domain;
-use quorumail_store::{
-    CommandId, Flags, LoginHistory, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, Op, QueueId, Quota,
-    RecordWrite, Timestamp,
-};
+use quorumail_store::{LoginHistory, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, QueueId, Timestamp};
 use tokio_util::sync::CancellationToken;
+
+use crate::notice::{Error, Notice, derive_id};
 
 /// In the data of a mailbox that got the message. Backups restore it.
 const SENT_KEY: &str = "account/welcomed";
@@ -31,9 +25,6 @@ const NEW_MILLIS: i64 = 30 * 24 * 3600 * 1000;
 /// A login is acted on for this long, which covers a change of leader.
 const RECENT_MILLIS: i64 = 3600 * 1000;
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
-const TIMEOUT: Duration = Duration::from_secs(10);
-
-type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Runs until cancelled. Does nothing unless the configuration has a `welcome` section.
 pub async fn run(groups: Arc<Groups>, config: Arc<Config>, stop: CancellationToken) {
@@ -82,29 +73,10 @@ fn is_due(logins: LoginHistory, now: Timestamp) -> bool {
 }
 
 async fn send(groups: &Arc<Groups>, record: &MailboxRecord, letter: &Letter<'_>) -> Result<(), Error> {
-    let data = MailboxData::new(Arc::clone(groups), record);
-    if !data.get(&[SENT_KEY]).await?.is_empty() {
-        return Ok(());
-    }
-    let mailbox = format!("{} {}", record.id.0, record.address);
-    let hash = blake3::derive_key("quorumail.io welcome message v1", mailbox.as_bytes());
-    let id = u128::from_le_bytes(std::array::from_fn(|index| hash[index]));
-    let now = groups::now();
-    let message = letter.compose(&record.address.to_string(), QueueId(id), now);
-    let append = Op::Append {
-        mailbox: record.id,
-        folder: INBOX.to_owned(),
-        flags: Flags::new(),
-        internal_date: now,
-        quota: Quota::default(),
-    };
-    groups.propose(Groups::group(record.partition), CommandId(id), append, message, TIMEOUT).await?;
-    let mark = RecordWrite { key: SENT_KEY.to_owned(), value: Some(Bytes::from_static(b"true")), version: 0 };
-    data.commit(Vec::new(), vec![mark]).await?;
-    let (id, mailbox) = (QueueId(id).to_string(), record.address.to_string());
-    Generated { id: id.clone(), parent: None, cause: "welcome", to: vec![mailbox.clone()] }.record();
-    Stored { id, mailbox, folder: INBOX.to_owned(), reason: String::new() }.record();
-    Ok(())
+    let id = derive_id("quorumail.io welcome message v1", &format!("{} {}", record.id.0, record.address));
+    let message = letter.compose(&record.address.to_string(), id, groups::now());
+    let mark = (SENT_KEY, Bytes::from_static(b"true"));
+    Notice { id, mark, cause: "welcome", message }.deliver(groups, record).await
 }
 
 /// What all welcome messages of a cluster have in common.
