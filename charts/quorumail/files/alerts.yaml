@@ -600,6 +600,17 @@ groups:
           summary: "A plan of MailDirectory {{ $labels.namespace }}/{{ $labels.maildirectory }} waits for confirmation"
           description: "Leavers may keep their access until an administrator confirms it."
           runbook_url: RUNBOOKS/DirectoryAwaitsConfirmation.md
+  - name: quorumail-policies
+    rules:
+      - alert: MailPolicyNotApplied
+        # Approvers get mail of their own, and may take days.
+        expr: max by (namespace, mailpolicy) (quorumail_mailpolicy_unready{reason!="AwaitingApproval"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "MailPolicy {{ $labels.namespace }}/{{ $labels.mailpolicy }} does not apply as it is written"
+          description: "Its condition Ready names the cause, and the affected domains or mailboxes."
+          runbook_url: RUNBOOKS/MailPolicyNotApplied.md
   - name: quorumail-certificates
     rules:
       - alert: CertificateExpiring

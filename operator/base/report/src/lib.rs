@@ -379,6 +379,7 @@ const ALERTS: &[(&str, &str)] = &[
     ("MailClusterNotReady", "MailClusterNotReady"),
     ("MailHeld", "MailHeld"),
     ("MailNotForwarded", "MailNotForwarded"),
+    ("MailPolicyNotApplied", "MailPolicyNotApplied"),
     ("MailServiceDown", "MetricsMissing"),
     ("MailboxFull", "MailboxNearQuota"),
     ("MailboxMoveStalled", "MailboxMoveStalled"),

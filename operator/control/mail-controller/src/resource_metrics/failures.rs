@@ -1,5 +1,5 @@
-//! Gauges of failures that only the resources show: a Degraded MailCluster, MailDomains whose MailCluster is gone, and
-//! failing backups.
+//! Gauges of failures that only the resources show: a Degraded MailCluster, MailDomains whose MailCluster is gone,
+//! failing backups, and MailPolicies that do not apply as written.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +8,7 @@ use std::{
 
 use quorumail_core::names::key;
 use quorumail_crds::{
-    BackupPolicy, MailCluster, MailDomain,
+    BackupPolicy, MailCluster, MailDomain, MailPolicy,
     backup::is_rehearsal,
     condition::{find, kind, reason},
 };
@@ -22,6 +22,7 @@ pub(super) struct Series {
     degraded: BTreeSet<[String; 3]>,
     without_cluster: BTreeSet<[String; 3]>,
     backup_failing: BTreeSet<[String; 2]>,
+    unready_policies: BTreeSet<[String; 3]>,
 }
 
 impl Series {
@@ -33,7 +34,19 @@ impl Series {
         let domains = without_cluster(&stores.domains.state(), &clusters);
         show(&metrics.without_cluster, &mut self.without_cluster, domains);
         show(&metrics.backup_failing, &mut self.backup_failing, backup_failing(&stores.policies.state()));
+        let policies = stores.mail_policies.state();
+        show(&metrics.mailpolicy_unready, &mut self.unready_policies, unready_policies(&policies));
     }
+}
+
+/// By namespace, name and the reason of the condition.
+fn unready_policies(policies: &[Arc<MailPolicy>]) -> BTreeMap<[String; 3], i64> {
+    let of_one = |policy: &Arc<MailPolicy>| {
+        let ready = find(&policy.status.as_ref()?.conditions, kind::READY)?;
+        let (namespace, name) = key(&**policy);
+        (ready.status == "False").then(|| ([namespace, name, ready.reason.clone()], 1))
+    };
+    policies.iter().filter_map(of_one).collect()
 }
 
 /// By namespace, name and the reason of the condition.
@@ -134,6 +147,15 @@ mod tests {
             lines(&counts),
             ["mail//false 1", "mail/gone/false 1", "mail/gone/true 1", "pruned//false 2"]
         );
+    }
+
+    #[test]
+    fn a_mail_policy_has_a_series_only_while_it_is_not_ready() {
+        let policies = [
+            object("MailPolicy", "mail/a", "", [kind::READY, "False", reason::INCOMPLETE]),
+            object("MailPolicy", "mail/b", "", [kind::READY, "True", reason::SYNCED]),
+        ];
+        assert_eq!(lines(&unready_policies(&policies)), ["mail/a/Incomplete 1"]);
     }
 
     #[test]

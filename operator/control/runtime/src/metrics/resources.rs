@@ -28,6 +28,8 @@ pub struct ResourceMetrics {
     pub without_cluster: IntGaugeVec,
     /// 1 while the backups of a BackupPolicy fail or cannot start.
     pub backup_failing: IntGaugeVec,
+    /// 1 while a MailPolicy is not Ready, by reason.
+    pub mailpolicy_unready: IntGaugeVec,
     /// 1 while the Job of a MailMigration runs.
     pub migration_running: IntGaugeVec,
     /// Mailboxes of a MailMigration, by state.
@@ -110,6 +112,11 @@ impl ResourceMetrics {
                 "Mailboxes of a MailMigration, by state.",
                 &["namespace", "migration", "state"],
             )?,
+            mailpolicy_unready: gauge(
+                "quorumail_mailpolicy_unready",
+                "1 with the reason of a MailPolicy's Ready condition; absent unless it is False.",
+                &["namespace", "mailpolicy", "reason"],
+            )?,
             maildirectory_state: gauge(
                 "quorumail_maildirectory_state",
                 "1 for the current state of a MailDirectory, and 0 for the others.",
@@ -139,6 +146,7 @@ impl ResourceMetrics {
         registry.register(Box::new(all.backup_failing.clone()))?;
         registry.register(Box::new(all.migration_running.clone()))?;
         registry.register(Box::new(all.migration_mailboxes.clone()))?;
+        registry.register(Box::new(all.mailpolicy_unready.clone()))?;
         registry.register(Box::new(all.maildirectory_state.clone()))?;
         registry.register(Box::new(all.maildirectory_unsynced.clone()))?;
         registry.register(Box::new(all.maildirectory_interval.clone()))?;
