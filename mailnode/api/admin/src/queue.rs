@@ -12,7 +12,8 @@ use quorumail_pipeline::queue::hold_reason;
 use quorumail_proto::admin::{self, ActOnQueueRequest, ListQueueRequest, act_on_queue_request::Action};
 use quorumail_screening::assessment::without_assessment;
 use quorumail_store::{
-    Op, Operation, OriginKind, Query, QueueClass, QueueEntry, QueueId, QueueOrigin, QueueRecipient, Reply,
+    Op, Operation, OriginKind, QuarantinedMessage, Query, QueueClass, QueueEntry, QueueId, QueueOrigin,
+    QueueRecipient, Reply, recall::marked_detail,
 };
 use tonic::Status;
 
@@ -118,7 +119,8 @@ async fn from_sender(
             && let Some(page) = pages.next_page().await?
         {
             for (entry, origin) in page {
-                match origin.and_then(|origin| needs_id(groups, &entry, &origin, action)) {
+                let reason = origin.and_then(|origin| needs_id(groups, &entry, &origin, action));
+                match reason.or_else(|| needs_review(&entry, action)) {
                     None => entries.push((group, entry)),
                     reason => refusal = reason,
                 }
@@ -144,6 +146,15 @@ fn needs_id(groups: &Groups, entry: &QueueEntry, origin: &QueueOrigin, action: A
         }
         _ => None,
     }
+}
+
+/// The same for mail that a rule or a recall holds. Releasing an account's mail must not let that pass unseen.
+fn needs_review(entry: &QueueEntry, action: Action) -> Option<String> {
+    let held = entry.recipients.iter().filter(|to| action == Action::Release && to.class == QueueClass::Held);
+    let reason = held.map(|to| &to.last_error).find(|reason| {
+        reason.starts_with(QuarantinedMessage::RULE_PREFIX) || reason.starts_with(&marked_detail("", None))
+    })?;
+    Some(format!("it needs a review ({reason})"))
 }
 
 async fn in_all_partitions(groups: &Groups, query: Query) -> Result<Vec<(GroupId, QueueEntry)>, Status> {
@@ -199,7 +210,7 @@ async fn act_on(
         _ => accounts::origin(groups, group, id).await?,
     };
     let overrides = origin.as_ref().is_some_and(|origin| needs_id(groups, &entry, origin, action).is_some());
-    if chosen.is_empty() || (overrides && !by_id) {
+    if chosen.is_empty() || ((overrides || needs_review(&entry, action).is_some()) && !by_id) {
         return Ok(false);
     }
     let account = origin.as_ref().and_then(|origin| groups.directory().mailbox(origin.account?));

@@ -249,7 +249,12 @@ impl Context {
     /// Records the outcomes of an attempt that ended at `now`. Returns only once they are recorded (or the task is
     /// aborted): without the record everything would be done again.
     async fn conclude(&self, picked: &Picked, entry: &QueueEntry, outcomes: Outcomes, now: Timestamp) {
-        let mut settlement = settle(entry, outcomes, now, &self.config.retry, rand::random::<f64>);
+        let retry = &self.config.retry;
+        // If that cannot be read, keeping it loses nothing.
+        let must_keep = entry.reverse_path.is_none()
+            && outcomes.iter().any(|(_, outcome)| outcome.is_failure(age(entry, now), retry))
+            && self.queue.must_keep(picked.partition, picked.id).await.unwrap_or(true);
+        let mut settlement = settle(entry, must_keep, outcomes, now, retry, rand::random::<f64>);
         self.schedule_warning(entry, &mut settlement.changed, now);
         if !settlement.changed.is_empty() {
             let read = || self.queue.envelope(picked.partition, picked.id);

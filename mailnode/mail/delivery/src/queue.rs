@@ -152,6 +152,11 @@ pub trait Queue: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Whether an entry with the null reverse-path is no mere report, and so must not be dropped if it fails.
+    async fn must_keep(&self, _partition: PartitionId, _id: QueueId) -> Result<bool, Unavailable> {
+        Ok(false)
+    }
+
     /// The recipients of an entry for which a mail rule has chosen a relay, with its `host` or `host:port`.
     async fn chosen_relays(
         &self,

@@ -86,17 +86,20 @@ pub(crate) struct Settlement {
     pub(crate) events: Vec<(QueueClass, Receiver, Event)>,
     /// Reports that are given up, for the log.
     pub(crate) dropped: Vec<String>,
+    /// See [`Queue::must_keep`](crate::Queue::must_keep).
+    must_keep: bool,
 }
 
 /// Decides. `random` gives numbers between 0 and 1 for the jitter of waits.
 pub(crate) fn settle(
     entry: &QueueEntry,
+    must_keep: bool,
     outcomes: Vec<(QueueRecipient, Outcome)>,
     now: Timestamp,
     retry: &Retry,
     mut random: impl FnMut() -> f64,
 ) -> Settlement {
-    let mut settlement = Settlement::default();
+    let mut settlement = Settlement { must_keep, ..Settlement::default() };
     let age = age(entry, now);
     for (recipient, outcome) in outcomes {
         let is_failure = outcome.is_failure(age, retry);
@@ -202,7 +205,8 @@ impl Settlement {
             if entry.parameters.reports(&recipient.address).failure {
                 self.reported.push((recipient, failed));
             }
-        } else if class == QueueClass::Local
+        } else if self.must_keep
+            || class == QueueClass::Local
             || (reason.is_relay && reason.is_reply && !blames_recipient(status))
         {
             // A report must not cause a report (RFC 5321 6.1), but a local user misses it, or our relay
@@ -257,7 +261,7 @@ mod tests {
             eight_bit: false,
             parameters: Default::default(),
         };
-        settle(&entry, vec![(recipient(class), outcome)], Timestamp(now), &Retry::default(), || 0.5)
+        settle(&entry, false, vec![(recipient(class), outcome)], Timestamp(now), &Retry::default(), || 0.5)
     }
 
     fn deferred(text: &str) -> Outcome {
@@ -368,7 +372,7 @@ mod tests {
             (deferred("4.3.0 something else"), false),
         ] {
             let outcomes = vec![(entry.recipients[0].clone(), outcome)];
-            let settlement = settle(&entry, outcomes, Timestamp(1), &Retry::default(), || 0.5);
+            let settlement = settle(&entry, false, outcomes, Timestamp(1), &Retry::default(), || 0.5);
             assert_eq!(settlement.changed[0].is_over_quota(), is_full, "{:?}", settlement.changed);
             entry.recipients = settlement.changed;
         }

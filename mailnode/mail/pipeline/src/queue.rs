@@ -623,6 +623,11 @@ impl Queue for DeliveryQueue {
         }
     }
 
+    async fn must_keep(&self, partition: PartitionId, id: QueueId) -> Result<bool, Unavailable> {
+        let reply = self.groups.query(Groups::group(partition), &Query::QueueEntry(id), TIMEOUT).await;
+        Ok(matches!(reply.map_err(unavailable)?, Reply::QueueEntry(Some((_, body))) if rules::is_copy(&body)))
+    }
+
     async fn chosen_relays(
         &self,
         partition: PartitionId,

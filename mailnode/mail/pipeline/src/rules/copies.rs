@@ -43,6 +43,12 @@ fn mark(to: &Address) -> String {
     format!("{FIELD}: copy={}\r\n", token(to))
 }
 
+/// Whether a queued message is a rule's copy.
+pub(crate) fn is_copy(message: &[u8]) -> bool {
+    let start = format!("{FIELD}: copy=");
+    headers::fields(message).any(|field| field.raw.starts_with(start.as_bytes()))
+}
+
 /// Whether an accepted message is the copy for this address.
 pub(super) fn is_copy_for(message: &[u8], to: &Address) -> bool {
     headers::fields(message).any(|field| field.is(FIELD) && field.raw == mark(to).as_bytes())

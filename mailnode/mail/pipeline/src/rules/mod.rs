@@ -14,6 +14,7 @@ mod sets;
 
 pub(crate) use self::{
     acceptance::Applied,
+    copies::is_copy,
     queued::{on_delivery, on_forward},
     ruling::Ruling,
     sets::{copy_targets, has_further_policies},
