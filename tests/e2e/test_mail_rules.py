@@ -236,6 +236,8 @@ def test_only_an_administrator_gets_mail_past_a_quarantine(world):
 def test_held_mail_keeps_the_relay_of_each_recipient(world):
     message = world.send(letter(BOB, "review"), FAR, PARTNER, ALICE)
     held = world.waiting("rule default/all/review")
+    world.run("queue", "release", "--sender", BOB, status=1)
+    assert world.run("queue", "release", "--all", "--class", "held") == "0 changed\n"
     assert not world.relayed(message) + world.inbox(ALICE, message)
     world.run("queue", "release", held)
     assert (world.sent(message).rcpt_tos, world.sent(message, world.partner).rcpt_tos) == ([FAR], [PARTNER])
@@ -286,6 +288,13 @@ def test_a_copy_neither_loops_nor_is_suppressed_by_its_marks(world):
     forged = letter(FAR, "vault")
     forged["X-Quorumail-Assessment"] = f"copy={parsed(copy.content)['X-Quorumail-Copy']}"
     world.sent(world.send(forged, BOB))
+
+
+def test_a_copy_that_its_target_refuses_waits_for_an_administrator(world):
+    world.remote.answers.append("552 5.2.2 the archive is full")
+    message = world.send(letter(FAR, "vault"), BOB)
+    world.run("queue", "release", world.waiting("the archive is full"))
+    assert world.sent(message).rcpt_tos == [VAULT]
 
 
 def test_forwards_and_redirects_are_outgoing_mail(world):
@@ -386,9 +395,11 @@ def test_no_alias_list_or_spelling_gets_around_a_condition(world):
 def test_a_rule_follows_a_rename_and_its_copies_pass_to_no_new_holder(tmp_path):
     rule = {"name": "a", "direction": "Incoming", "when": {"recipients": [BOB]}, "then": {"copyTo": [ARCHIVE]}}
     fixed = [passwords(), manifest("MailDomain", "example", {"domain": "example.org"})]
-    fixed.append(manifest("MailPolicy", "all", {"rules": [rule]}))
+    source = f'require "copy"; if header :contains "subject" "script" {{ redirect :copy "{ARCHIVE}"; }}'
+    script = {"name": "b", "direction": "Incoming", "sieve": source}
+    fixed.append(manifest("MailPolicy", "all", {"rules": [rule, script]}))
     files = {"all.yaml": documents([*fixed, mailbox(BOB)]), "archive.yaml": documents([mailbox(ARCHIVE)])}
-    with Dev(tmp_path, files) as dev:
+    with Dev(tmp_path, files, nodes=3) as dev:
         world, renamed = World(dev, None, None), mailbox(BOB, previousAddresses=[BOB])
         assert "Copy by the mail rule" in world.run("mailbox", "access", BOB)
         renamed["spec"]["address"] = ALICE
@@ -398,7 +409,7 @@ def test_a_rule_follows_a_rename_and_its_copies_pass_to_no_new_holder(tmp_path):
         for holders, warning in [([], "is not a Mailbox"), ([mailbox(ARCHIVE, holder="2")], "has a new holder")]:
             dev.write("archive.yaml", documents(holders))
             mail.wait_for(lambda text=warning: text in (tmp_path / "dev.log").read_text(), what=warning)
-        message = world.send(letter(FAR), ALICE)
+        message = world.send(letter(FAR, "script"), ALICE)
         world.stored(ALICE, message)
         assert not World(dev, None, None).inbox(ARCHIVE, message)
         assert ARCHIVE not in world.run("mailbox", "access", ALICE)

@@ -6,7 +6,7 @@ import smtplib
 import pytest
 
 import mail
-from console import ADMIN, ALICE, BOB, Console, documents, eventually, mailbox, manifest, passwords
+from console import ADMIN, ALICE, BOB, PASSWORD, Console, documents, eventually, mailbox, manifest, passwords
 from dev import ROOT, Dev
 from repository import Directory
 from test_approvals import decide, link, states
@@ -117,6 +117,48 @@ def test_a_shorter_retention_is_reported_until_it_is_confirmed(console):
     status(console.dev, "records")
     declare(console)
     logs(console, "Mailbox alice: its mail is still kept for 2 years")
+
+
+@pytest.mark.long
+def test_pausing_a_mailbox_and_its_domain_keeps_no_grant_and_escapes_no_policy(tmp_path):
+    def relays():
+        with smtplib.SMTP(console.dev.node(0)["smtp"], timeout=30) as client:
+            client.helo("printer.test")
+            return client.mail(TENANT)[0] == 250 and client.rcpt("far@elsewhere.test")[0] == 250
+
+    def opens():
+        return mail.opens(console.dev.node(0)["imaps"], TENANT, PASSWORD)
+
+    own = [manifest("MailDomain", "team", {"domain": "team.example"}), mailbox(TENANT)]
+    grant = manifest("MailPolicy", "grant", {"relay": [{"networks": ["127.0.0.1/32"], "senders": [TENANT]}]})
+    sign_in = {"requireSecondFactor": True, "enrolmentPeriod": "0s"}
+    with Console(tmp_path, resources=own, nodes=3) as console:
+        declare(console, grant)
+        assert status(console.dev, "grant") and eventually(relays) and opens()
+        console.apply(*(with_metadata(one, annotations={"quorumail.io/paused": "true"}) for one in own))
+        declare(console, policy("strict", signIn=sign_in, keep={"years": 3}))
+        status(console.dev, "strict")
+        logs(console, "MailPolicy grant: deleted")
+        eventually(lambda: not relays())
+        assert refuses(console, TENANT, "strict") and not opens()
+        assert [one["years"] for one in console.json("mailbox", "keep", "list") if one["mailbox"] == TENANT] == [3]
+        console.apply(*own)
+        declare(console, grant)
+        assert eventually(relays) and eventually(opens)
+        console.json("verify")
+
+
+@pytest.mark.long
+def test_mail_that_is_relayed_without_a_password_passes_the_rules_and_is_kept(tmp_path):
+    rule = {"name": "secret", "direction": "Outgoing", "when": {"subject": ["secret"]}, "then": {"refuse": "No."}}
+    spec = {"relay": [{"networks": ["127.0.0.1/32"], "senders": [ALICE]}], "rules": [rule], "keep": {"years": 1}}
+    with Console(tmp_path, {"investigators": [ADMIN]}, [manifest("MailPolicy", "all", spec)]) as console:
+        server = console.dev.node(0)["smtp"]
+        with pytest.raises(smtplib.SMTPDataError, match="550"):
+            mail.send(server, mail.message(ALICE, BOB, "secret scan"))
+        mail.send(server, mail.message(ALICE, BOB, "ordinary scan"))
+        found = console.json("search", "--as", ADMIN, "--reason", "Audit", "--mailbox", ALICE, "--subject", "scan")
+        assert [(one["folder"], one["subject"]) for one in found["messages"]] == [("Kept/Sent", "ordinary scan")]
 
 
 @pytest.mark.long

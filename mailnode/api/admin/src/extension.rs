@@ -2,21 +2,24 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use quorumail_access::groups::Groups;
+use bytes::Bytes;
+use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_proto::{
     admin::{
-        ApplyDirectoryResponse, ApplyExtendedRequest, GetDeletedExtensionRequest,
+        ApplyDirectoryResponse, ApplyExtendedRequest, DomainExtension, GetDeletedExtensionRequest,
         GetDeletedExtensionResponse, GetListExtensionsRequest, GetListExtensionsResponse,
         GetPolicySettingsRequest, GetPolicySettingsResponse, ListExtension, MailboxExtension,
-        RestoreDeletedExtendedRequest, RestoreDeletedMailboxResponse, SharedExtension,
+        RestoreDeletedExtendedRequest, RestoreDeletedMailboxResponse, SetPolicySettingsRequest,
+        SetPolicySettingsResponse, SharedExtension,
         extensions_server::{Extensions, ExtensionsServer},
     },
     extension::{additional, up_to_level},
     message,
 };
+use quorumail_store::Operation;
 use tonic::{Request, Response, Status};
 
-use crate::{MAX_REQUEST, directory, retained, unreadable};
+use crate::{MAX_REQUEST, TIMEOUT, directory, failed, retained, unreadable};
 
 /// The service of `extension.proto`.
 pub struct ExtensionService {
@@ -113,6 +116,46 @@ impl Extensions for ExtensionService {
             mailboxes,
             deleted
         })))
+    }
+
+    async fn set_policy_settings(
+        &self,
+        request: Request<SetPolicySettingsRequest>,
+    ) -> Result<Response<SetPolicySettingsResponse>, Status> {
+        let SetPolicySettingsRequest { name, settings, .. } = request.into_inner();
+        self.groups.directory_is_current().await.map_err(unreadable)?;
+        let directory = self.groups.directory();
+        let mailbox = name.parse().ok().and_then(|address| directory.login(&address));
+        let mailbox = mailbox.filter(|record| record.address.key() == name);
+        let (domain, replaces, extension) = if let Some(record) = &mailbox {
+            MailboxExtension::validate(&settings).map_err(Status::invalid_argument)?;
+            let old = directory.extension(record.id);
+            (
+                record.address.domain().clone(),
+                old.clone(),
+                MailboxExtension::replace_policy_settings(&old, &settings),
+            )
+        } else if let Some(record) = name.parse().ok().and_then(|domain| directory.domain(&domain))
+            && record.domain.as_str() == name
+        {
+            DomainExtension::validate(&settings).map_err(Status::invalid_argument)?;
+            let old = directory.domain_extension(&record.domain);
+            (record.domain.clone(), old.clone(), DomainExtension::replace_policy_settings(&old, &settings))
+        } else {
+            return Ok(Response::new(SetPolicySettingsResponse::default()));
+        };
+        let changed = extension[..] != replaces[..];
+        if changed {
+            let (mailbox, extension) = (mailbox.as_ref().map(|record| record.id), extension.into());
+            let operation = Operation::ReplaceExtension { domain, mailbox, replaces, extension };
+            let id = groups::random_command();
+            self.groups.execute(DIRECTORY, id, operation, Bytes::new(), TIMEOUT).await.map_err(failed)?;
+        }
+        if let Some(record) = mailbox {
+            let years = MailboxExtension::from_extension(&settings).keep_years;
+            crate::keep::copy(&self.groups, (record.id, record.partition), years, 0).await.map_err(failed)?;
+        }
+        Ok(Response::new(message!(SetPolicySettingsResponse { changed })))
     }
 }
 

@@ -77,12 +77,29 @@ macro_rules! extension_messages {
 
 extension_messages!(DomainExtension MailboxExtension ListExtension);
 
+/// The extension with `new` in place of the fields that have these numbers. Other fields of `new` are ignored.
+fn replace(extension: &[u8], numbers: &[u32], new: &[u8]) -> Vec<u8> {
+    let others = select(extension, |number| !numbers.contains(&number));
+    [others, select(new, |number| numbers.contains(&number))].map(Option::unwrap_or_default).concat()
+}
+
+impl DomainExtension {
+    /// The extension of a domain with other settings from MailPolicies. All other fields are kept.
+    pub fn replace_policy_settings(extension: &[u8], settings: &[u8]) -> Vec<u8> {
+        replace(extension, &[501, 510], settings)
+    }
+}
+
 impl MailboxExtension {
+    /// The extension of a mailbox with other settings from MailPolicies. All other fields are kept.
+    pub fn replace_policy_settings(extension: &[u8], settings: &[u8]) -> Vec<u8> {
+        replace(extension, &[500, 501, 502, 503, 504, 510], settings)
+    }
+
     /// The extension of a mailbox with another keep period. The fields of later versions are kept.
     pub fn replace_keep_years(extension: &[u8], keep_years: u32) -> Vec<u8> {
         const KEEP_YEARS: u32 = 503;
-        let others = select(extension, |number| number != KEEP_YEARS).unwrap_or_default();
-        [others, Self { keep_years, ..Self::default() }.to_extension()].concat()
+        replace(extension, &[KEEP_YEARS], &Self { keep_years, ..Self::default() }.to_extension())
     }
 }
 

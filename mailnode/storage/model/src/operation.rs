@@ -263,6 +263,18 @@ pub enum Operation {
         /// The start in a backup.
         since: Timestamp,
     },
+    /// Replaces the extension of a record, for the settings of MailPolicies. Its revision gets a `-`, so that the
+    /// operator puts the record again when it can. Needs [`HISTORY_LEVEL`].
+    ReplaceExtension {
+        /// The domain, or that of the mailbox.
+        domain: Domain,
+        /// A live mailbox; `None` for the domain's own record.
+        mailbox: Option<MailboxId>,
+        /// `Conflict` if the record has another extension.
+        replaces: Bytes,
+        /// The new one.
+        extension: Bytes,
+    },
 }
 
 /// A field of a resource that names accounts by address.
@@ -304,6 +316,7 @@ impl Operation {
             | Self::BindSignOn { .. }
             | Self::ChangePasskeys { .. }
             | Self::RestoreEnrolment { .. }
+            | Self::ReplaceExtension { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => None,
@@ -333,6 +346,7 @@ impl Operation {
             | Self::BindSignOn { .. }
             | Self::ChangePasskeys { .. }
             | Self::RestoreEnrolment { .. }
+            | Self::ReplaceExtension { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => Vec::new(),
@@ -366,6 +380,7 @@ impl Operation {
             | Self::BindSignOn { .. }
             | Self::ChangePasskeys { .. }
             | Self::RestoreEnrolment { .. }
+            | Self::ReplaceExtension { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => true,
@@ -385,6 +400,7 @@ impl Operation {
             | Self::BindSignOn { .. }
             | Self::ChangePasskeys { .. }
             | Self::RestoreEnrolment { .. }
+            | Self::ReplaceExtension { .. }
             | Self::SetStaff { .. }
             | Self::LapseReference { .. }
             | Self::RestoreReferences { .. } => false,
@@ -456,6 +472,7 @@ impl Proposal {
                     | Operation::CopyKeepPeriod { .. }
                     | Operation::KeepMessage { .. }
                     | Operation::RestoreEnrolment { .. }
+                    | Operation::ReplaceExtension { .. }
             )
         {
             return None;

@@ -93,7 +93,11 @@ fn run(cases: Vec<Case>, sender: &str, message: &[u8]) -> Vec<Ruling> {
                     Err("a tenant may not choose a relay".to_owned())
                 }
                 Ok(script) => match runner.run(script, &case.names, case.is_external) {
-                    Ok(actions) => Ok(copies::without_loops(actions, message)),
+                    Ok(mut actions) => {
+                        actions
+                            .retain(|action| !matches!(action, RuleAction::Copy(to) if rule.has_lapsed(to)));
+                        Ok(copies::without_loops(actions, message))
+                    }
                     Err(error) => Err(format!("line {}: {}", error.line, error.message)),
                 },
             };

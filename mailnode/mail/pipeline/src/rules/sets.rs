@@ -28,8 +28,16 @@ pub(super) struct Rule {
     pub(super) is_outgoing: bool,
     pub(super) only_logs: bool,
     pub(super) is_typed: bool,
+    lapsed_targets: Vec<String>,
     /// A script for a later version may not compile. It then fails like any other.
     pub(super) script: Result<Script, CompileError>,
+}
+
+impl Rule {
+    /// Whether this address gets no copies, because it has a new holder.
+    pub(super) fn has_lapsed(&self, target: &Address) -> bool {
+        self.lapsed_targets.contains(&target.key())
+    }
 }
 
 type Rules = Vec<Arc<Rule>>;
@@ -181,8 +189,9 @@ pub(crate) fn copy_targets(
     }
     let mut targets = Vec::new();
     for rule in rules.iter().filter(|rule| !rule.only_logs) {
-        targets
-            .extend(rule.script.iter().flat_map(Script::redirect_targets).map(|to| (rule.name.clone(), to)));
+        let all = rule.script.iter().flat_map(Script::redirect_targets);
+        let current = all.filter(|to| to.as_ref().is_none_or(|to| !rule.has_lapsed(to)));
+        targets.extend(current.map(|to| (rule.name.clone(), to)));
     }
     targets
 }
@@ -234,6 +243,7 @@ fn of_domain(directory: &Directory, domain: &Domain) -> Rules {
                 is_outgoing: rule.outgoing,
                 only_logs: rule.log_only,
                 is_typed: rule.typed,
+                lapsed_targets: set.lapsed_targets.clone(),
                 script: quorumail_sieve::compile_rule(&rule.sieve),
             }));
         }

@@ -65,18 +65,25 @@ impl<T: Message> Lossless<T> {
         self.tagged =
             Some(merge(original, &before, &after).expect("all three were decoded or encoded before"));
     }
-}
 
-impl Lossless<MailboxRecord> {
-    /// The record with this [extension](Self::extension), which may be empty.
-    pub fn extended(record: MailboxRecord, extension: &[u8]) -> Self {
-        let mut tagged = record.to_tagged();
+    /// Replaces the [extension](Self::extension) by one that may be empty.
+    pub fn set_extension(&mut self, extension: &[u8]) {
+        let mut tagged = without(&self.to_tagged(), EXTENSION);
         if !extension.is_empty() {
             write_field(EXTENSION, WireType::LengthDelimited, &mut tagged, |out| {
                 out.extend_from_slice(extension)
             });
         }
-        Self { value: record, tagged: Some(tagged) }
+        self.tagged = Some(tagged);
+    }
+}
+
+impl Lossless<MailboxRecord> {
+    /// The record with this [extension](Self::extension), which may be empty.
+    pub fn extended(record: MailboxRecord, extension: &[u8]) -> Self {
+        let mut record = Self::from(record);
+        record.set_extension(extension);
+        record
     }
 
     /// Whether the mailbox is under a legal hold.

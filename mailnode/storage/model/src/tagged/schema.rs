@@ -236,6 +236,7 @@ oneofs! {
         2 => WithUpload { 1 => upload, 2 => chunks, 3 => operation },
         83 => Recall(step),
         112 => RestoreEnrolment { 1 => mailbox, 2 => since },
+        113 => ReplaceExtension { 1 => domain, 2 => mailbox, 3 => replaces, 4 => extension },
         174 => ChangePasskeys { 1 => mailbox, 2 => by, 3 => change },
         190 => Guarded { 1 => conditions, 2 => operation },
         191 => EditMessages { 1 => mailbox, 2 => edits, 3 => quota },

@@ -14,7 +14,8 @@ use crate::{
     database::txn::Txn,
     delivery::{queue_origin, sending},
     directory::{
-        keep, legal_hold, lifecycle, passkeys, references, renames, reserved_ids, security, sign_in, sign_on,
+        extensions, keep, legal_hold, lifecycle, passkeys, references, renames, reserved_ids, security,
+        sign_in, sign_on,
     },
     error::Stop,
     lineage::{demotion, generations, takeover},
@@ -49,6 +50,9 @@ pub(crate) fn execute(
             security::seal_totp(txn, mailbox, replaces, placeholder, &sealed)
         }
         Operation::RestoreEnrolment { mailbox, since } => sign_in::restore(txn, mailbox, since),
+        Operation::ReplaceExtension { domain, mailbox, replaces, extension } => {
+            extensions::replace(txn, &domain, mailbox, [&replaces[..], &extension[..]], at)
+        }
         Operation::ChangePasskeys { mailbox, by, change } => passkeys::change(txn, mailbox, by, change, at),
         Operation::BindSignOn { mailbox, binding } => sign_on::bind(txn, mailbox, binding),
         Operation::Guarded { conditions, operation } => {

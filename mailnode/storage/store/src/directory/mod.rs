@@ -6,6 +6,7 @@ pub(crate) mod credentials;
 pub(crate) mod display_names;
 pub(crate) mod entries;
 pub(crate) mod epochs;
+pub(crate) mod extensions;
 pub(crate) mod grants;
 pub(crate) mod keep;
 pub(crate) mod lapsed;

@@ -8,7 +8,7 @@ use quorumail_proto::{
         ApplyDirectoryRequest, ApplyDirectoryResponse, ApplyExtendedRequest, DeletedMailbox, ExtendedChange,
         GetDeletedExtensionRequest, GetListExtensionsRequest, GetPolicySettingsRequest,
         GetPolicySettingsResponse, ListExtension, RestoreDeletedExtendedRequest,
-        RestoreDeletedMailboxRequest, extensions_client::ExtensionsClient,
+        RestoreDeletedMailboxRequest, SetPolicySettingsRequest, extensions_client::ExtensionsClient,
     },
     extension::additional,
     message,
@@ -106,5 +106,16 @@ impl AdminClient {
             async move { node.get_policy_settings(request).await }
         });
         Ok(if_supported(answer.await)?.unwrap_or_default())
+    }
+
+    /// Changes only the settings that a domain or a mailbox has from MailPolicies. Returns whether they differed.
+    pub async fn set_policy_settings(&self, name: &str, settings: Vec<u8>) -> Result<bool, AdminError> {
+        let request = message!(SetPolicySettingsRequest { name: name.to_owned(), settings });
+        let answer = self.any_node(WRITE_DEADLINE, |node, deadline| {
+            let (mut node, request) =
+                (ExtensionsClient::new(node.channel.clone()), timed(request.clone(), deadline));
+            async move { node.set_policy_settings(request).await }
+        });
+        Ok(answer.await?.1.changed)
     }
 }

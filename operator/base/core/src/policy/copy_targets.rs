@@ -2,17 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumail_crds::{Mailbox, mailpolicy::rules::RuleActions};
+use quorumail_crds::Mailbox;
 use quorumail_message::Address;
 
 use super::{Policy, rules, state::Record};
-use crate::{accounts::gate::Realm, directory::Desired};
+use crate::{
+    accounts::gate::Realm,
+    directory::{Desired, Listing},
+};
 
-/// Returns the problems for the status, and the new [`Record::copy_holders`]. Typed rules lose a reused target.
+/// Takes the place of the holder of a target that has been reused or purged. No Mailbox has this holder.
+const LAPSED: &str = "\n";
+
+/// Sets the policy's lapsed targets. Returns the problems for the status, and the new [`Record::copy_holders`].
 pub(super) fn check(
     policy: &mut Policy,
     record: &Record,
     desired: &Desired,
+    listing: &Listing,
     mailboxes: &BTreeMap<(String, Realm), &Mailbox>,
 ) -> (Vec<String>, BTreeMap<String, String>) {
     let scripts = policy
@@ -29,26 +36,28 @@ pub(super) fn check(
         let domain = domain.filter(|domain| {
             record.tenant.as_deref().is_none_or(|tenant| domain.owner.namespace("") == tenant)
         });
-        let mailbox = domain.and_then(|domain| {
+        let names = domain.map_or_else(Vec::new, |domain| {
             let local = target.local().to_lowercase();
             let base = local.split('+').next().unwrap_or_default();
-            let names =
-                [key.clone(), format!("{local}@{}", domain.domain), format!("{base}@{}", domain.domain)];
-            names
-                .iter()
-                .find_map(|name| mailboxes.values().copied().find(|mailbox| has_address(mailbox, name)))
+            vec![key.clone(), format!("{local}@{}", domain.domain), format!("{base}@{}", domain.domain)]
         });
+        let mailbox = names
+            .iter()
+            .find_map(|name| mailboxes.values().copied().find(|mailbox| has_address(mailbox, name)));
         let holder = mailbox.map(|mailbox| mailbox.spec.holder.clone().unwrap_or_default());
-        let bound = record.copy_holders.get(&key).cloned().or_else(|| holder.clone());
-        if holder.is_some() && holder != bound {
+        let mut bound = record.copy_holders.get(&key).cloned().or_else(|| holder.clone());
+        // After a purge, the address can be reused without another `holder`.
+        let is_purged = domain.is_some()
+            && bound.is_some()
+            && holder.is_none()
+            && !names.iter().any(|name| is_listed(listing, name));
+        if is_purged || bound.as_deref() == Some(LAPSED) || (holder.is_some() && holder != bound) {
+            let cause = if holder.is_some() { "has a new holder" } else { "is not a Mailbox any more" };
             problems.push(format!(
-                "the copy target {key} has a new holder (remove it; add it again if that is intended)"
+                "the copy target {key} {cause}, and gets no copies until you remove it and add it again"
             ));
-            policy.spec.rules.retain_mut(|rule| {
-                let Some(then) = &mut rule.then else { return true };
-                then.copy_to.retain(|to| !to.eq_ignore_ascii_case(&key));
-                *then != RuleActions::default()
-            });
+            policy.lapsed_targets.push(key.clone());
+            bound = Some(LAPSED.to_owned());
         } else if domain.is_some() && mailbox.is_none_or(|mailbox| !mailbox.spec.permissions.receive) {
             problems.push(format!("the copy target {key} is not a Mailbox that receives mail"));
         } else if domain.is_none() && !policy.is_cluster {
@@ -57,6 +66,13 @@ pub(super) fn check(
         holders.extend(bound.map(|holder| (key, holder)));
     }
     (problems, holders)
+}
+
+/// Whether the address is that of a live or recoverable mailbox, or an alias.
+fn is_listed(listing: &Listing, address: &String) -> bool {
+    listing.mailboxes.contains_key(address)
+        || listing.deleted.contains_key(address)
+        || listing.mailboxes.values().any(|entry| entry.aliases.contains(address))
 }
 
 fn has_address(mailbox: &Mailbox, address: &String) -> bool {

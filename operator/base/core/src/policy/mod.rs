@@ -40,12 +40,14 @@ pub struct Policy {
     pub is_cluster: bool,
     /// The version in force.
     pub spec: MailPolicySpec,
+    /// The addresses that its rules no longer copy to, because they have lost their holder.
+    lapsed_targets: Vec<String>,
 }
 
 impl Policy {
     /// `name` is `namespace/name`.
     pub fn new(name: String, is_cluster: bool, spec: MailPolicySpec) -> Self {
-        Self { name, is_cluster, spec }
+        Self { name, is_cluster, spec, lapsed_targets: Vec::new() }
     }
 }
 

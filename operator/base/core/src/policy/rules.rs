@@ -76,6 +76,7 @@ pub(super) fn apply_to_domain(policies: &[&Policy], settings: &mut DomainExtensi
             is_cluster: policy.is_cluster,
             selects_mailboxes: selects_mailboxes(policy),
             rules: policy.spec.rules.iter().map(convert).collect(),
+            lapsed_targets: policy.lapsed_targets.clone(),
         }));
     }
 }

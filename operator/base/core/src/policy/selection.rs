@@ -16,7 +16,6 @@ use quorumail_client::ownership::{Owner, domain_of};
 use quorumail_crds::{
     MailClusterSpec, MailPolicy, Mailbox,
     condition::{Observed, kind, reason},
-    is_paused,
     mailpolicy::NAMESPACE_LABEL,
 };
 use quorumail_proto::admin::MailboxExtension;
@@ -91,7 +90,7 @@ pub(super) struct Entry {
     /// Why it does not get the settings of all its policies.
     pub(super) obstacle: Option<&'static str>,
     /// Whether it keeps the settings that it has, whatever its policies say.
-    is_frozen: bool,
+    pub(super) is_frozen: bool,
 }
 
 impl Entry {
@@ -99,9 +98,6 @@ impl Entry {
         let Some(resource) = resource else { return };
         (self.uid, self.labels) = (resource.uid(), resource.labels().clone());
         self.labels.insert(NAMESPACE_LABEL.to_owned(), resource.namespace().unwrap_or_default());
-        let why =
-            if is_paused(resource) { "it is paused" } else { "its spec is not applied; see its status" };
-        self.obstacle = self.obstacle.and(Some(why));
     }
 
     fn freeze(&mut self) {
@@ -125,10 +121,15 @@ impl Entry {
         let mut policies = Vec::new();
         for matcher in matchers.get(&None).into_iter().chain(own).flatten() {
             let key = matcher.key;
-            let matches = self.matches(domain.map_or(&matcher.domains, |_| &matcher.mailboxes), key);
+            let selector = domain.map_or(&matcher.domains, |_| &matcher.mailboxes);
+            let matches = self.matches(selector, key);
             let inherits = matches && domain.is_some_and(|domain| domain.wanted.policies.contains(key));
             if matches && domain.is_none_or(|domain| domain.selected.contains(key)) {
                 self.selected.push(key.clone());
+                if self.uid.is_none() && !selector.selects_all() && !self.stored.policies.contains(key) {
+                    self.obstacle = Some("it has no resource, so its labels are unknown");
+                    continue;
+                }
                 policies.push(&matcher.policy);
             } else if matcher.can_hold(self) && (inherits || self.stored.policies.contains(key)) {
                 self.leaves.push(key.clone());
@@ -205,6 +206,12 @@ impl Selection {
         }
     }
 
+    /// The entries of the directory that have other settings than their policies give them, with the encoded new ones.
+    pub fn outdated(&self) -> Vec<(&str, Vec<u8>)> {
+        let outdated = self.entries.iter().filter(|(_, entry)| entry.exists && *entry.stored != entry.wanted);
+        outdated.map(|(name, entry)| (name.as_str(), entry.wanted.encode())).collect()
+    }
+
     fn resolve(
         &mut self,
         plan: &Plan,
@@ -218,8 +225,8 @@ impl Selection {
         let mailboxes = by_name(&members.mailboxes, |mailbox| &mailbox.spec.address, plan, members);
         for mut matcher in state.records.iter().flatten().filter_map(Matcher::new) {
             let (problems, holders) =
-                copy_targets::check(&mut matcher.policy, matcher.record, desired, &mailboxes);
-            matcher.restrictions.spec.rules.clone_from(&matcher.policy.spec.rules);
+                copy_targets::check(&mut matcher.policy, matcher.record, desired, listing, &mailboxes);
+            matcher.restrictions.lapsed_targets.clone_from(&matcher.policy.lapsed_targets);
             self.problems.insert(matcher.key.clone(), problems);
             self.copy_holders.insert(matcher.key.clone(), holders);
             matchers.entry(matcher.record.tenant.clone()).or_default().push(matcher);
@@ -234,7 +241,6 @@ impl Selection {
                 tenant,
                 exists: listing.domains.contains_key(name) || listing.mailboxes.contains_key(name),
                 stored: state.stored.get(name).cloned().unwrap_or_default(),
-                obstacle: planned.is_none().then_some("it has no resource"),
                 ..Entry::default()
             }
         };
@@ -249,7 +255,7 @@ impl Selection {
             let mut entry = new_entry(name, desired.mailboxes.get(name).map(|mailbox| &mailbox.owner));
             let resource = mailboxes.get(&(name.clone(), entry.tenant.clone())).copied();
             entry.read_resource(resource);
-            let stand_in = resource.is_none().then(|| bare_mailbox(name));
+            let stand_in = resource.is_none().then(|| bare_mailbox(name, listing));
             let mailbox =
                 resource.or(stand_in.as_ref()).expect("a mailbox without a resource has a stand-in");
             if !entry.exists {
@@ -347,9 +353,11 @@ fn by_name<'a, K: Resource>(
     found
 }
 
-fn bare_mailbox(address: &str) -> Mailbox {
+fn bare_mailbox(address: &str, listing: &Listing) -> Mailbox {
+    let aliases = listing.mailboxes.get(address).map(|entry| entry.aliases.clone()).unwrap_or_default();
     Mailbox::new(
         "",
-        serde_json::from_value(json!({"address": address})).expect("a Mailbox needs only an address"),
+        serde_json::from_value(json!({"address": address, "aliases": aliases}))
+            .expect("a Mailbox needs only an address"),
     )
 }

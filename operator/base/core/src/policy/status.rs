@@ -38,8 +38,6 @@ pub struct Findings<'a> {
     pub requests: &'a Requests,
     /// Which namespaces are tenants.
     pub tenancy: &'a Tenancy,
-    /// Whether the mailnodes have refused the entry with this name.
-    pub is_refused: &'a dyn Fn(&str) -> bool,
 }
 
 /// How the directory differs from one policy.
@@ -102,10 +100,11 @@ impl Findings<'_> {
                 entry.has(key)
             } else {
                 // A domain that outlives its resource must not block the deletion of its namespace.
-                !entry.stored.policies.contains(key) || entry.has(key) || (is_leaving && entry.uid.is_none())
+                !entry.stored.policies.contains(key)
+                    || entry.has(key)
+                    || (is_leaving && entry.uid.is_none() && entry.is_frozen)
             };
-            let refusal = || (self.is_refused)(name).then_some("it was refused; see its status");
-            match (!is_done).then(|| entry.obstacle.or_else(refusal)) {
+            match (!is_done).then_some(entry.obstacle) {
                 Some(Some(why)) => found.stuck.push(format!("{name} ({why})")),
                 Some(None) => found.pending += 1,
                 None => {}

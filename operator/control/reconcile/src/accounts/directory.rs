@@ -35,6 +35,8 @@ pub trait Directory: Sync {
     async fn expect_restore(&self) -> Result<(), AdminError>;
     /// The settings that the entries have from MailPolicies.
     async fn policies_applied(&self) -> Result<GetPolicySettingsResponse, AdminError>;
+    /// Changes only those settings of one entry, and returns whether they differed.
+    async fn apply_policies(&self, name: &str, settings: Vec<u8>) -> Result<bool, AdminError>;
     /// The records of the MailPolicies.
     async fn policies_in_force(&self) -> Result<Records, DeskError>;
     /// Writes one of those records.
@@ -77,6 +79,10 @@ impl Directory for AdminClient {
 
     async fn policies_applied(&self) -> Result<GetPolicySettingsResponse, AdminError> {
         self.policy_settings().await
+    }
+
+    async fn apply_policies(&self, name: &str, settings: Vec<u8>) -> Result<bool, AdminError> {
+        self.set_policy_settings(name, settings).await
     }
 
     async fn policies_in_force(&self) -> Result<Records, DeskError> {

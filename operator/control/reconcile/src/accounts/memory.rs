@@ -21,7 +21,7 @@ use super::{Directory, directory::record};
 #[derive(Default)]
 #[non_exhaustive]
 pub struct State {
-    listing: Listing,
+    pub(super) listing: Listing,
     history: Vec<RenamedEntry>,
     policies: Records,
     /// The additional settings that each domain and mailbox was last put with.
@@ -171,6 +171,10 @@ impl Directory for MemoryDirectory {
             }
         }
         Ok(response)
+    }
+
+    async fn apply_policies(&self, name: &str, settings: Vec<u8>) -> Result<bool, AdminError> {
+        Ok(self.state.lock().extensions.insert(name.to_owned(), settings.clone()) != Some(settings))
     }
 
     async fn policies_in_force(&self) -> Result<Records, DeskError> {

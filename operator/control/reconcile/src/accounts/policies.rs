@@ -18,12 +18,14 @@ use quorumail_crds::{
 };
 use quorumail_desk::DeskError;
 
-use super::{Directory, Refusals};
+use super::Directory;
 
 /// For a call on the records. Their partition may have no leader, which must not hold up suspensions for longer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The same where nothing suggests that there is a policy.
 const UNUSED_TIMEOUT: Duration = Duration::from_secs(2);
+/// Entries that one round changes without a put.
+const MAX_ENFORCED: usize = 256;
 /// How often a new cluster is asked whether it has reached its format level.
 const LEVEL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -80,11 +82,38 @@ impl Policies {
         has_changed
     }
 
+    /// Sends their settings to the entries that no put has brought them to, such as paused or refused ones. Otherwise
+    /// a tenant could keep a withdrawn grant, or escape a stricter policy. Returns whether any has changed.
+    pub(super) async fn enforce(
+        &mut self,
+        directory: &dyn Directory,
+        is_being_put: impl Fn(&str) -> bool,
+    ) -> bool {
+        let mut calls = Vec::new();
+        for (name, settings) in self.selection.outdated() {
+            if calls.len() < MAX_ENFORCED && !is_being_put(name) {
+                calls.push(tokio::time::timeout(TIMEOUT, directory.apply_policies(name, settings)));
+            }
+        }
+        let mut has_changed = false;
+        for result in futures::future::join_all(calls).await {
+            match result {
+                Ok(Ok(true)) => has_changed = true,
+                // The state is outdated.
+                Ok(Ok(false)) => self.has_failed = true,
+                failure => {
+                    tracing::warn!(?failure, "failed to send the settings of MailPolicies; will retry");
+                    self.has_failed = true;
+                }
+            }
+        }
+        has_changed
+    }
+
     /// The statuses of the policies that may use the cluster, or are being deleted.
-    pub(super) fn statuses(&self, tenancy: &Tenancy, refusals: &Refusals) -> PolicyStatuses {
+    pub(super) fn statuses(&self, tenancy: &Tenancy) -> PolicyStatuses {
         let Self { state, selection, requests, .. } = self;
-        let is_refused = |name: &str| refusals.get(name).is_some();
-        let findings = Findings { state, selection, requests, tenancy, is_refused: &is_refused };
+        let findings = Findings { state, selection, requests, tenancy };
         let own = self
             .resources
             .iter()

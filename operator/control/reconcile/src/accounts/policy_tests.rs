@@ -8,7 +8,7 @@ use quorumail_crds::{
     MailCluster, MailPolicy, MailPolicyStatus, Mailbox, PAUSED_ANNOTATION, condition::reason,
     maildirectory::CONFIRM_ANNOTATION,
 };
-use quorumail_proto::admin::{MailboxExtension, directory_result::Code};
+use quorumail_proto::admin::{DomainExtension, MailboxExtension, directory_result::Code};
 
 use super::{
     Reconciler,
@@ -132,7 +132,7 @@ async fn a_domain_that_a_policy_holds_passes_it_on_to_new_mailboxes() {
 }
 
 #[tokio::test]
-async fn a_policy_is_not_ready_while_a_mailbox_lacks_it() {
+async fn a_policy_begins_and_ends_for_a_mailbox_that_cannot_be_put() {
     let obstacles: [fn(&mut Cluster); 3] = [
         |cluster| {
             cluster.mailbox().annotations_mut().extend([(PAUSED_ANNOTATION.to_owned(), "true".to_owned())])
@@ -145,11 +145,64 @@ async fn a_policy_is_not_ready_while_a_mailbox_lacks_it() {
         cluster.settle().await;
         obstruct(&mut cluster);
         cluster.set_policy("home", &[STRICT]);
-        assert_eq!(cluster.reason().await, reason::INCOMPLETE);
-        let status = cluster.status();
-        assert_eq!((status.mailboxes.selected, status.mailboxes.applied), (1, 0));
-        assert!(status.conditions[0].message.contains("a@x.org"));
+        assert_eq!((cluster.reason().await.as_str(), cluster.is_strict("a")), (reason::SYNCED, true));
+        cluster.policy().metadata.deletion_timestamp = Some(Time(Timestamp::now()));
+        cluster.settle().await;
+        assert!(cluster.host.policy_statuses[0].1.is_none() && !cluster.is_strict("a"));
     }
+}
+
+#[tokio::test]
+async fn a_policy_is_not_ready_while_the_labels_of_a_mailbox_are_unknown() {
+    let mut cluster = with_tenant();
+    cluster.settle().await;
+    cluster.mailboxes.clear();
+    cluster.set_policy(
+        "home",
+        &[STRICT, "mailboxSelector: {matchExpressions: [{key: a, operator: DoesNotExist}]}"],
+    );
+    assert_eq!((cluster.reason().await.as_str(), cluster.is_strict("a")), (reason::INCOMPLETE, false));
+    let status = cluster.status();
+    assert_eq!((status.mailboxes.selected, status.mailboxes.applied), (1, 0));
+    assert!(status.conditions[0].message.contains("a@x.org"));
+}
+
+#[tokio::test]
+async fn large_policies_of_a_tenant_do_not_crowd_out_those_of_the_cluster() {
+    let rule =
+        |name: &str| format!("{{name: {name}, direction: Incoming, sieve: 'stop;{}'}}", " ".repeat(15_000));
+    let rules = format!("rules: [{}, {}]", rule("a"), rule("b"));
+    let mut cluster = in_force(&[STRICT, &rules]).await;
+    cluster.set_policy("mail", &[&rules]);
+    assert_eq!(cluster.reason().await, reason::INCOMPLETE);
+    assert!(cluster.status().conditions[0].message.contains("56 KiB"));
+    assert_eq!(DomainExtension::from_extension(&cluster.state().extensions["x.org"]).policies, ["home"]);
+}
+
+#[tokio::test]
+async fn a_purged_copy_target_gets_no_copies_until_it_is_named_again() {
+    let rules = "rules: [{name: a, direction: Incoming, then: {copyTo: [a@x.org]}}]";
+    let lapsed = |cluster: &mut Cluster| {
+        DomainExtension::from_extension(&cluster.state().extensions["x.org"])
+            .rule_sets
+            .remove(0)
+            .lapsed_targets
+    };
+    let mut cluster = in_force(&[STRICT, rules]).await;
+    cluster.mailbox().metadata.deletion_timestamp = Some(Time(Timestamp::now()));
+    cluster.settle().await;
+    assert!(lapsed(&mut cluster).is_empty(), "it can still be revived");
+    cluster.state().listing.deleted.clear();
+    cluster.reconciler.reset();
+    cluster.settle().await;
+    cluster.set("a", "{address: a@x.org}");
+    assert_eq!(cluster.reason().await, reason::INCOMPLETE);
+    assert_eq!(lapsed(&mut cluster), ["a@x.org"]);
+    for section in [STRICT, rules] {
+        cluster.set_policy("home", &[section]);
+        assert_eq!(cluster.reason().await, reason::SYNCED);
+    }
+    assert!(lapsed(&mut cluster).is_empty());
 }
 
 #[tokio::test]

@@ -151,7 +151,7 @@ impl Reconciler {
             self.snapshot = Some(snapshot);
             return Ok(Progress::Again);
         }
-        host.report_policies(policies.statuses(&members.tenancy, &self.refusals)).await?;
+        host.report_policies(policies.statuses(&members.tenancy)).await?;
         // After the approvals, which must see the new alias in force under the old address.
         if rename(host, directory, &mut renames).await? {
             return Ok(Progress::Again);
@@ -189,8 +189,14 @@ impl Reconciler {
             *reused = current;
         }
         self.snapshot = Some(snapshot);
+        let (desired, refusals) = (&plan.desired, &self.refusals);
+        let is_being_put = |name: &str| {
+            let is_planned = desired.mailboxes.contains_key(name) || desired.domains.contains_key(name);
+            has_steps && is_planned && refusals.get(name).is_none()
+        };
+        let has_enforced = policies.enforce(directory, is_being_put).await;
         // The next round reads the settings back, for the statuses of the policies.
-        let must_read_back = has_new_policies || (has_steps && policies.state.is_in_use());
+        let must_read_back = has_new_policies || has_enforced || (has_steps && policies.state.is_in_use());
         if policies.has_failed {
             self.gatekeeper.retry_after(POLICY_RETRY_INTERVAL);
         } else if !must_read_back {
