@@ -24,12 +24,17 @@ CLIENTS = 8
 
 def fill(console: Console, addresses: list[str], count: int, days: int) -> None:
     def append(address: str) -> None:
+        # One command for all messages (RFC 3502, RFC 7888).
+        literals = []
+        for number in range(count):
+            date = imaplib.Time2Internaldate(time.time() - days * 86400 * (count - number - 0.5) / count)
+            header = f"From: friend{number}@example.net\r\nTo: {address}\r\nSubject: Minutes {number}\r\n"
+            message = f"{header}Message-ID: <{uuid.uuid4()}@example.net>\r\n\r\n" + "The minutes follow.\r\n" * 50
+            literals.append(f"{date} {{{len(message)}+}}\r\n{message}")
         with mail.login(console.dev.node(0)["imaps"], address, PASSWORD) as client:
-            for number in range(count):
-                date = imaplib.Time2Internaldate(time.time() - days * 86400 * (count - number - 0.5) / count)
-                message = mail.message(f"friend{number}@example.net", address, f"Minutes {number}")
-                if client.append("INBOX", None, date, message.as_bytes())[0] != "OK":
-                    raise RuntimeError(f"failed to fill {address}")
+            client.send(f"fill APPEND INBOX {' '.join(literals)}\r\n".encode())
+            if not (reply := client.readline()).startswith(b"fill OK"):
+                raise RuntimeError(f"failed to fill {address}: {reply!r}")
 
     with ThreadPoolExecutor(CLIENTS) as pool:
         list(pool.map(append, addresses))

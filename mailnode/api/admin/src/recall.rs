@@ -182,6 +182,9 @@ struct Sweep<'a> {
     outages: BTreeMap<u32, OnceLock<String>>,
 }
 
+/// `None` if the mailbox is left to the next step.
+type SearchResult = Result<Option<(GroupId, CopyPage)>, String>;
+
 /// The result of a step in one mailbox.
 #[derive(Default)]
 struct Visited {
@@ -193,8 +196,8 @@ struct Visited {
 }
 
 impl Sweep<'_> {
-    async fn visit(&self, holder: &Holder, position: Position) -> Visited {
-        let (group, page) = match self.search(holder, &position).await {
+    async fn visit(&self, holder: &Holder, position: Position, found: SearchResult) -> Visited {
+        let (group, page) = match found {
             Ok(Some(found)) => found,
             Ok(None) => return Visited { next: Some(position), ..Visited::default() },
             Err(reason) => return Visited { failure: Some(reason), ..Visited::default() },
@@ -221,12 +224,7 @@ impl Sweep<'_> {
         visited
     }
 
-    /// `None`: it is left to the next step.
-    async fn search(
-        &self,
-        holder: &Holder,
-        position: &Position,
-    ) -> Result<Option<(GroupId, CopyPage)>, String> {
+    async fn search(&self, holder: &Holder, position: &Position) -> SearchResult {
         let _permit = self.searches.acquire().await;
         let (groups, (group, mailbox)) = (&self.service.groups, holder.location());
         if let Some(reason) = self.outages[&group.0].get() {
@@ -403,8 +401,13 @@ impl Recalls for RecallService {
                 .map(|at| (holders[&at.mailbox].location().0.0, OnceLock::new()))
                 .collect(),
         };
-        let visits: Vec<_> = positions.iter().map(|at| sweep.visit(&holders[&at.mailbox], *at)).collect();
-        let visits = read_scope::run(join_all(visits)).await;
+        // All searches precede the moves. A write in between would cost the next search a quorum round, and moves
+        // that are proposed together are replicated in batches.
+        let searches: Vec<_> = positions.iter().map(|at| sweep.search(&holders[&at.mailbox], at)).collect();
+        let found = positions.iter().zip(read_scope::run(join_all(searches)).await);
+        let visits: Vec<_> =
+            found.map(|(at, found)| sweep.visit(&holders[&at.mailbox], *at, found)).collect();
+        let visits = join_all(visits).await;
         let mut response = SweepMailResponse::default();
         for (position, visited) in positions.iter().zip(visits) {
             response.copies.extend(visited.copies);
