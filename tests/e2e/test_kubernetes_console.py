@@ -130,7 +130,8 @@ def test_an_investigator_recalls_a_message_with_the_cli_and_undoes_that_in_the_c
         assert client.append("INBOX", None, None, message.as_bytes())[0] == "OK"
         done = quorumail(helpdesk, "recall", "--as", ADMIN, "--reason", "phishing", "--sender", message["From"])
         assert message["X-Token"] not in mail.tokens(client)
-        path = "/recall/" + re.search(r"Recall (\w+) is done", done)[1]
+        assert json.loads(done)["complete"]
+        path = "/recall/" + json.loads(done)["id"]
         mail.wait_for(lambda: session.get(path).status == 200, what="the investigator's role")
         session.post(path, {"action": "undo", "reason": "genuine"})
         mail.wait_for(lambda: message["X-Token"] in mail.tokens(client), what="the message")
