@@ -80,7 +80,7 @@ def test_helm_test_tells_whether_the_operator_works_and_what_it_leaves_behind_ca
 
     told = helm_test()
     assert "Phase:          Succeeded" in told, told
-    assert told.count("established, with every field of this version") == 11 and "renewed by quorumail-operator-" in told, told
+    assert told.count("established, with every field of this version") == 12 and "renewed by quorumail-operator-" in told, told
 
     def scale(count):
         cluster.kubectl("-n", "quorumail-system", "scale", "deployment/quorumail-operator", f"--replicas={count}")
