@@ -89,7 +89,7 @@ def has(team, name, token):
 def test_an_operator_with_rights_in_one_namespace_runs_mail_lists_and_backups_there(team):
     # While the mailnode starts.
     told = team.helm("test", "quorumail", "--namespace", SYSTEM, "--logs", "--timeout", "1m")
-    assert told.count("served; fields not checked") == 11 and f"Lease {SYSTEM}/{OPERATOR}-{TEAM}" in told, told
+    assert told.count("served; fields not checked") == 12 and f"Lease {SYSTEM}/{OPERATOR}-{TEAM}" in told, told
     team.wait("Ready", "mailcluster/mail", "maildomain/site", *(f"mailbox/{name}" for name in PEOPLE), "mailinglist/all", namespace=TEAM, within=90)
     for port in [25, 993]:
         kubernetes.wait_port(team.address("service/mail", port, TEAM))
