@@ -160,7 +160,12 @@ class Dev:
         return self.process.returncode
 
     def __enter__(self):
-        return self.wait_ready()
+        try:
+            return self.wait_ready()
+        except BaseException:
+            # Python does not call __exit__ in this case, and the nodes would slow down all later tests.
+            self.stop()
+            raise
 
     def __exit__(self, *_):
         self.stop()
