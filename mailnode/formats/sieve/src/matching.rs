@@ -77,10 +77,9 @@ pub(crate) fn find_match(
     keys: &[String],
     budget: &mut Budget,
 ) -> Result<Option<Vec<String>>, String> {
-    let count = [values.len().to_string()];
     let values = match match_type {
         MatchType::Regex => return find_regex(comparator, values, keys, budget),
-        MatchType::Count(_) => &count[..],
+        MatchType::Count(_) => &[values.len().to_string()][..],
         _ => values,
     };
     let keys = keys.iter().map(|key| comparator.normalize(key, budget)).collect::<Result<Vec<_>, _>>()?;
@@ -156,6 +155,14 @@ fn segments(pattern: &[u8]) -> Vec<Segment> {
 /// Matches a pattern without backtracking. Returns the range of the whole value, then that of each wildcard. RFC 5229
 /// 3.2: each star matches as little as it can.
 fn wildcards(value: &[u8], pattern: &[u8], budget: &mut Budget) -> Result<Option<Vec<Range<usize>>>, String> {
+    // Most values fail at the pattern's literal end, and that check needs no allocation.
+    if pattern
+        .rsplit(|octet| matches!(octet, b'*' | b'?' | b'\\'))
+        .next()
+        .is_some_and(|end| !value.ends_with(end))
+    {
+        return Ok(None);
+    }
     let segments = segments(pattern);
     let mut ranges: Vec<_> = std::iter::once(0..value.len()).collect();
     let mut at = 0;

@@ -50,13 +50,17 @@ fn unfolded(value: &[u8]) -> String {
 /// The text on one line, without the marks of quoted lines.
 fn single_spaced(text: &str) -> String {
     let mut spaced = String::with_capacity(text.len() + 1);
-    let lines = text.lines().map(|line| line.trim_start_matches(['>', ' ', '\t']).trim_ascii_end());
-    for line in lines.filter(|line| !line.is_empty()) {
-        spaced.push_str(line);
-        spaced.push(' ');
+    let mut start = 0;
+    for end in memchr::memchr_iter(b'\n', text.as_bytes()).chain([text.len()]) {
+        let line = text[start..end].trim_start_matches(['>', ' ', '\t']).trim_ascii_end();
+        if !line.is_empty() {
+            spaced.push_str(line);
+            spaced.push(' ');
+        }
+        start = end + 1;
     }
     spaced.pop();
-    let has_runs = spaced.contains("  ") || spaced.contains('\t');
+    let has_runs = spaced.contains("  ") || memchr::memchr(b'\t', spaced.as_bytes()).is_some();
     if has_runs { quorumail_text::squeeze(&spaced).into_owned() } else { spaced }
 }
 
