@@ -13,7 +13,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   # Unlike minAvailable, this allows a drain even if the Deployment is scaled to one replica.
@@ -35,7 +35,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: quorumail/templates/test.yaml
@@ -10578,7 +10578,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # User-managed resources. The operator adds finalizers and writes status; it creates and deletes only the kinds named
@@ -10725,7 +10725,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [""]
@@ -10772,7 +10772,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -10789,7 +10789,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
@@ -10806,7 +10806,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [quorumail.io]
@@ -10822,7 +10822,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
@@ -10839,7 +10839,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -10859,7 +10859,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -10899,7 +10899,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -10936,7 +10936,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -10976,7 +10976,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -10991,7 +10991,7 @@ spec:
         app.kubernetes.io/name: quorumail
         app.kubernetes.io/component: operator
         app.kubernetes.io/instance: quorumail
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: Helm
     spec:
       serviceAccountName: quorumail-operator
@@ -11003,7 +11003,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: quorumail/quorumail:0.4.0
+          image: quorumail/quorumail:0.5.0
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/operator]
           env:
@@ -11012,7 +11012,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: MAILNODE_IMAGE
-              value: quorumail/quorumail:0.4.0
+              value: quorumail/quorumail:0.5.0
             - name: IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: WATCH_NAMESPACE
