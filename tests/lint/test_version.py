@@ -53,3 +53,10 @@ def test_the_upgrade_guide_promises_only_rollbacks_that_exist(tmp_path, level, t
 def test_a_mismatch_is_reported(tmp_path, change, message):
     [problem] = problems(tmp_path, **change)
     assert message in problem
+
+
+def test_a_marker_of_a_released_format_is_no_copy_of_the_version(tmp_path):
+    assert problems(tmp_path) == []
+    (tmp_path / "README.md").write_text("`needs-quorumail-0.4.0`, dist/quorumail-0.4.0.tgz")
+    [(_, corrected)] = version.stale_copies(tmp_path)
+    assert corrected == "`needs-quorumail-0.4.0`, dist/quorumail-0.9.0.tgz"
