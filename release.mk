@@ -65,14 +65,12 @@ api-check: packages semver-checks ## Fails if a public Rust item of the last rel
 	SEMVER_CHECKS=$(SEMVER) $(PYTHON) -m pytest -q -p no:cacheprovider tests/api
 	SEMVER_CHECKS=$(SEMVER) $(PYTHON) tests/api/api_check.py
 
-# conda-forge has no build of it. Optimising it would take longer than many runs save.
+# conda-forge has no build of it.
 .PHONY: semver-checks
 semver-checks: $(SEMVER)
 $(SEMVER):
 	$(call say,Installing cargo-semver-checks (once))
-	env -u CARGO_TARGET_DIR CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off \
-	  CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 \
-	  cargo install cargo-semver-checks --version $(SEMVER_VERSION) --locked --root $(dir $(@D))
+	$(CARGO_INSTALL) cargo-semver-checks --version $(SEMVER_VERSION) --root $(dir $(@D))
 
 .PHONY: advisories
 advisories: $(DENY) ## Checks the dependencies against the RustSec database; needs the network

@@ -7,7 +7,7 @@ tools=$HOME/.cache/quorumail/tools
 script=$tools/axe-core-$version.min.js
 
 if [ ! -s "$script" ]; then
-  command -v npm >/dev/null || "$(dirname "$0")/packages.sh" npm >&2
+  PATH=$("$(dirname "$0")/node.sh"):$PATH
   mkdir -p "$tools"
   work=$(mktemp -d -p "$tools")
   trap 'rm -rf "$work"' EXIT

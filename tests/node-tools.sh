@@ -15,7 +15,7 @@ mkdir -p "$target"
 # Parallel test processes call this at the same time.
 exec 9>"$target/.lock"
 flock 9
-command -v npm >/dev/null || "$tests/packages.sh" npm >&2
+PATH=$("$tests/node.sh"):$PATH
 if ! cmp -s "$source/package-lock.json" "$target/installed.json"; then
   cp "$source/package.json" "$source/package-lock.json" "$target"
   (cd "$target" && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund >&2)

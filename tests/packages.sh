@@ -7,7 +7,8 @@ for package in "$@"; do
 done
 [ ${#missing[@]} -eq 0 ] && exit 0
 if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
-  echo "please install: ${missing[*]}" >&2
+  printf 'Debian packages are missing. Run this target as root, or install them with:\n    %s\n' \
+    "sudo apt-get install --no-install-recommends ${missing[*]}" >&2
   exit 1
 fi
 echo "installing Debian packages: ${missing[*]}"

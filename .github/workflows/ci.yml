@@ -20,11 +20,11 @@ jobs:
   check:
     name: make ${{ matrix.target }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 150
     strategy:
       fail-fast: false
       matrix:
-        target: [test, api-check, advisories]
+        target: [ci, api-check, advisories]
     steps:
       - uses: actions/checkout@v4
         # The tests read earlier releases from the history.
@@ -33,8 +33,24 @@ jobs:
         with:
           target: ${{ matrix.target }}
       - uses: actions/upload-artifact@v4
-        if: failure() && matrix.target == 'test'
+        if: failure() && matrix.target == 'ci'
         with: {name: logs, path: out/logs}
+
+  # Releases are for Linux, so they do not wait for this job.
+  macos:
+    name: make dev and the journeys on macOS
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - run: |
+          rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+          rustup toolchain install "$rust" --profile minimal
+          rustup default "$rust"
+      - uses: Swatinem/rust-cache@v2
+      - run: tests/welcome.sh
+      - run: make journeys
 
   test-all:
     if: github.ref_type == 'tag'

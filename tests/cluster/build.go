@@ -168,6 +168,33 @@ func build(requested ...string) (string, error) {
 	if err := installPackages(); err != nil {
 		return "", err
 	}
+	return inCache(func(dir, bin string) error {
+		if err := fetchPrograms(bin); err != nil {
+			return err
+		}
+		if err := buildTools(bin, func(folder string) bool { return !skipped(folder, requested) }); err != nil {
+			return err
+		}
+		if err := buildBase(dir); err != nil {
+			return err
+		}
+		return buildOwnImages(dir)
+	})
+}
+
+// buildOneTool builds a folder below tools/ without the cluster, which needs no root. It returns the programs' folder.
+func buildOneTool(name string) (string, error) {
+	if !slices.ContainsFunc(tools, func(t tool) bool { return t.folder == name }) {
+		return "", fmt.Errorf("unknown tool %q; the tools are the folders of tests/cluster/tools", name)
+	}
+	dir, err := inCache(func(_, bin string) error {
+		return buildTools(bin, func(folder string) bool { return folder == name })
+	})
+	return filepath.Join(dir, "bin"), err
+}
+
+// inCache runs a build while it holds the lock of the cache folder, and returns that folder.
+func inCache(work func(dir, bin string) error) (string, error) {
 	dir, err := cacheDir()
 	if err != nil {
 		return "", err
@@ -187,16 +214,7 @@ func build(requested ...string) (string, error) {
 			return "", err
 		}
 	}
-	if err := fetchPrograms(bin); err != nil {
-		return "", err
-	}
-	if err := buildTools(bin, requested); err != nil {
-		return "", err
-	}
-	if err := buildBase(dir); err != nil {
-		return "", err
-	}
-	if err := buildOwnImages(dir); err != nil {
+	if err := work(dir, bin); err != nil {
 		return "", err
 	}
 	now := time.Now()
@@ -364,7 +382,7 @@ func fetchPrograms(bin string) error {
 	return nil
 }
 
-func buildTools(bin string, requested []string) error {
+func buildTools(bin string, isWanted func(folder string) bool) error {
 	source, err := sourceDir()
 	if err != nil {
 		return err
@@ -376,7 +394,7 @@ func buildTools(bin string, requested []string) error {
 				missing = true
 			}
 		}
-		if !missing || skipped(tool.folder, requested) {
+		if !missing || !isWanted(tool.folder) {
 			continue
 		}
 		if tool.conda != nil && onPath("micromamba") {
@@ -405,7 +423,8 @@ func buildTools(bin string, requested []string) error {
 		if len(tool.programs) == 1 {
 			output += tool.programs[0]
 		}
-		cmd := exec.Command("go", "build", "-v", "-trimpath", "-ldflags", flags, "-o", output, tool.target)
+		// The linker drops debug information, so the compiler need not write it.
+		cmd := exec.Command("go", "build", "-v", "-trimpath", "-gcflags=all=-dwarf=false", "-ldflags", flags, "-o", output, tool.target)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if err := withProgress(tool.folder, cmd); err != nil {
@@ -417,7 +436,7 @@ func buildTools(bin string, requested []string) error {
 			}
 		}
 	}
-	return copyFolders(source, bin, requested)
+	return copyFolders(source, bin, isWanted)
 }
 
 // installFromConda puts conda-forge's builds of a tool's programs into bin.
@@ -442,10 +461,10 @@ func installFromConda(t tool, bin string) error {
 }
 
 // copyFolders puts what is taken as it is from modules beside the programs.
-func copyFolders(source, bin string, requested []string) error {
+func copyFolders(source, bin string, isWanted func(folder string) bool) error {
 	for _, c := range copied {
 		to := filepath.Join(bin, c.name)
-		if _, err := os.Stat(to); err == nil || skipped(c.tool, requested) {
+		if _, err := os.Stat(to); err == nil || !isWanted(c.tool) {
 			continue
 		}
 		list := exec.Command("go", "mod", "download", "-json", c.module)

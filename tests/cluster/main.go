@@ -23,6 +23,7 @@ const usage = `cluster - a local Kubernetes of several nodes
   cluster status [-o json]             nodes and their state
   cluster kubeconfig                   print the path of the administrator's kubeconfig
   cluster bin                          print the folder that holds kubectl, helm, ...
+  cluster tool NAME                    build only helm or versitygw, for example, and print the folder that holds it
   cluster selftest                     prove on a running cluster that everything below works
 
   cluster base-image                   print the folder that product images copy as their root
@@ -156,6 +157,15 @@ func command(args []string) error {
 		dir, err := build(requested...)
 		if err == nil {
 			fmt.Println(filepath.Join(dir, "bin"))
+		}
+		return err
+	case "tool":
+		if err := want(1, "the name of a tool"); err != nil {
+			return err
+		}
+		bin, err := buildOneTool(rest[0])
+		if err == nil {
+			fmt.Println(bin)
 		}
 		return err
 	case "up":

@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 tools=$(tests/node-tools.sh)
-export PATH=$tools/node_modules/.bin:$PATH
+PATH=$tools/node_modules/.bin:$(tests/node.sh):$PATH
 
 # The tools find packages in a parent directory's node_modules, so they work on a copy beside it.
 copy=$(mktemp -d -p "$tools")

@@ -8,26 +8,36 @@ runs:
   using: composite
   steps:
     - uses: actions/setup-go@v5
-      with: {go-version: stable, cache: false}
+      with: {go-version: "1.26", cache: false}
     - uses: actions/cache@v4
       with:
         path: |
           ~/.cache/quorumail/cluster
           ~/.cache/quorumail/tools
-        key: tools-${{ runner.arch }}-${{ inputs.target }}-${{ hashFiles('Makefile', 'release.mk', 'tests/cluster/**') }}
+        key: tools-${{ runner.arch }}-${{ inputs.target }}-${{ hashFiles('release.mk', 'tests/tools.mk', 'tests/node.sh', 'tests/cluster/**') }}
+    # The libraries, without our own crates, which a new checkout builds again anyway.
+    - uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cache/quorumail/registry
+          target
+        key: rust-${{ runner.arch }}-${{ inputs.target }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml') }}
+        restore-keys: rust-${{ runner.arch }}-${{ inputs.target }}-
     - shell: bash
       env:
         TARGET: ${{ inputs.target }}
       # Privileged, because the local Kubernetes creates namespaces, cgroups and mounts.
       run: |
         sudo rm -rf /usr/local/lib/android /usr/share/dotnet  # the build needs the disk space
-        mkdir -p ~/.cache/quorumail
-        trap 'sudo chown -R "$USER" ~/.cache/quorumail' EXIT
+        mkdir -p ~/.cache/quorumail/registry target
+        trap 'sudo chown -R "$USER" ~/.cache/quorumail target' EXIT
         rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-        docker run --rm --init --privileged --cgroupns host --shm-size 2g \
+        docker run --rm --init --privileged --cgroupns host --shm-size 4g \
           --volume "$PWD:/src" --volume "$HOME/.cache/quorumail:/root/.cache/quorumail" \
+          --volume "$HOME/.cache/quorumail/registry:/usr/local/cargo/registry" \
           --volume "$(go env GOROOT):/usr/local/go:ro" --volume /tmp --volume /var/lib --volume /var/tmp \
-          --env TARGET --env RELEASE_TAG --env CARGO_INCREMENTAL=0 --workdir /src "rust:$rust-bookworm" bash -ec '
+          --env TARGET --env RELEASE_TAG --workdir /src "rust:$rust-bookworm" bash -ec '
             git config --global safe.directory /src
             rustup component add clippy rustfmt
-            PATH=/usr/local/go/bin:$PATH make $TARGET'
+            PATH=/usr/local/go/bin:$PATH make $TARGET
+            for profile in dev sim release dist; do cargo clean --quiet --workspace --profile $profile; done'

@@ -1,5 +1,4 @@
-//! Programs that people use, against a server with a mailbox in memory. A program that is not installed is named and
-//! left out.
+//! Programs that people use, against a server with a mailbox in memory.
 
 use std::{path::Path, process::Stdio, time::Duration};
 
@@ -8,23 +7,16 @@ use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
 
 const PATIENCE: Duration = Duration::from_secs(50);
 
-/// Runs a program to its end. None: it is not installed.
-async fn run(program: &str, arguments: &[&str], input: &str) -> Option<String> {
-    let spawned = Command::new(program)
+/// Runs a program to its end, and returns its output.
+async fn run(program: &str, arguments: &[&str], input: &str) -> String {
+    let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
-        .spawn();
-    let mut child = match spawned {
-        Ok(child) => child,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            println!("left out: {program} is not installed");
-            return None;
-        }
-        Err(error) => panic!("{program} does not start: {error}"),
-    };
+        .spawn()
+        .unwrap_or_else(|error| panic!("{program} does not start: {error}"));
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(input.as_bytes()).await.unwrap();
     drop(stdin);
@@ -32,7 +24,7 @@ async fn run(program: &str, arguments: &[&str], input: &str) -> Option<String> {
     let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{program} failed: {text}");
-    Some(text)
+    text
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,7 +33,7 @@ async fn imaplib_works_normally() {
     let script = include_str!("../imaplib_session.py");
     let port = server.address.port().to_string();
     let said = run("python3", &["-c", script, &port, USER, PASSWORD], "").await;
-    assert!(said.is_none_or(|said| said.trim_end().ends_with("all is well")));
+    assert!(said.trim_end().ends_with("all is well"));
 }
 
 fn mail(n: usize) -> String {
@@ -88,9 +80,7 @@ async fn mbsync_synchronises_both_ways() {
     let config_file = home.path().join("mbsyncrc");
     std::fs::write(&config_file, config).unwrap();
     let arguments = ["-c", config_file.to_str().unwrap(), "-a"];
-    if run("mbsync", &arguments, "").await.is_none() {
-        return;
-    }
+    run("mbsync", &arguments, "").await;
     let inbox = local.join("INBOX");
     assert_eq!(messages(&inbox).len(), COUNT);
     let far = server.memory.bodies_of("INBOX");

@@ -1,0 +1,94 @@
+#!/bin/sh
+# Names each prerequisite that this machine lacks, with the command that installs it. It installs nothing.
+#   tests/prerequisites.sh [rust] [cc] [python] [clippy] [go] [root]
+set -eu
+root=${0%/*}/..
+status=0
+
+missing() {
+  printf '%s\n    %s\n' "$1" "$2" >&2
+  status=1
+}
+
+# install_command DEBIAN FEDORA ARCH: the command for this system, given the names of the packages on each.
+install_command() {
+  sudo='sudo '
+  [ "$(id -u)" != 0 ] || sudo=
+  if [ "$(uname -s)" = Darwin ]; then echo 'xcode-select --install'
+  elif command -v dnf >/dev/null; then echo "${sudo}dnf install $2"
+  elif command -v pacman >/dev/null; then echo "${sudo}pacman -S $3"
+  else echo "${sudo}apt-get update && ${sudo}apt-get install $1"
+  fi
+}
+
+# is_at_least FOUND NEEDED: compares the first two numbers of versions.
+is_at_least() {
+  echo "$1 $2" | awk '{ split($1, a, "."); split($2, b, "."); exit a[1] * 1000 + a[2] < b[1] * 1000 + b[2] }'
+}
+
+rust() {
+  needed=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml")
+  found=$(rustc --version 2>/dev/null | cut -d' ' -f2)
+  if [ -n "$found" ] && command -v cargo >/dev/null && is_at_least "$found" "$needed"; then return; fi
+  problem="Rust $needed or newer is needed, but this machine has ${found:-none}."
+  # shellcheck disable=SC2016 # The user's shell expands it.
+  activate='. "$HOME/.cargo/env"'
+  if command -v rustup >/dev/null; then
+    missing "$problem Install it with:" 'rustup update stable && rustup default stable'
+  elif [ -x "${HOME:-}/.cargo/bin/rustup" ]; then
+    missing "Rust is installed, but ~/.cargo/bin is not on the PATH. Add it with:" "$activate"
+  else
+    fetch="curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh && $activate"
+    command -v curl >/dev/null || fetch="$(install_command 'curl ca-certificates' curl curl) && $fetch"
+    missing "$problem Install it with:" "$fetch"
+  fi
+}
+
+# A compiler without the C library's headers is a common half installation.
+c_compiler() {
+  program=$(mktemp)
+  # shellcheck disable=SC2086 # CC may have arguments.
+  printf '#include <stdio.h>\nint main(void) { return 0; }\n' | ${CC:-cc} -x c -o "$program" - 2>/dev/null ||
+    missing "A C compiler is needed, but \`${CC:-cc}\` is missing or cannot build a program. Install it with:" \
+      "$(install_command 'gcc libc6-dev' gcc gcc)"
+  rm -f "$program"
+}
+
+python() {
+  python3 -c 'import imaplib, ssl, sys, unittest; sys.exit(sys.version_info < (3, 9))' 2>/dev/null ||
+    missing 'Python 3.9 or newer is needed, with its standard library. Install it with:' \
+      "$(install_command python3 python3 python)"
+}
+
+clippy() {
+  { cargo clippy --version && cargo fmt --version; } >/dev/null 2>&1 ||
+    missing 'Clippy and rustfmt are needed. Install them with:' 'rustup component add clippy rustfmt'
+}
+
+# Go 1.21 and newer download the version that a go.mod asks for.
+golang() {
+  found=$(go env GOVERSION 2>/dev/null | sed 's/^go//')
+  if [ -n "$found" ] && is_at_least "$found" 1.21; then return; fi
+  archive=go1.26.8.linux-$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/').tar.gz
+  missing "Go 1.21 or newer is needed, but this machine has ${found:-none}. Install it as root with:" \
+    "curl -fL https://go.dev/dl/$archive | tar -xz -C /usr/local && export PATH=/usr/local/go/bin:\$PATH"
+}
+
+debian_root() {
+  { [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; } ||
+    missing 'This target needs root on Debian or Ubuntu, to install packages and create namespaces. Without root, run:' \
+      'make test'
+}
+
+for prerequisite in "$@"; do
+  case $prerequisite in
+    rust) rust ;;
+    cc) c_compiler ;;
+    python) python ;;
+    clippy) clippy ;;
+    go) golang ;;
+    root) debian_root ;;
+    *) missing "unknown prerequisite: $prerequisite" "see $0" ;;
+  esac
+done
+exit $status
