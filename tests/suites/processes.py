@@ -52,8 +52,9 @@ class Pool:
             with self.lock:
                 if self.is_closed:
                     return Result(test.group, test.name, "skipped", 0)
+                # A process group, not a session: Linux may schedule sessions as equals, whatever their priority.
                 process = subprocess.Popen(test.command, cwd=test.directory, env=test.environment, stdout=log,
-                                           stderr=log, stdin=subprocess.DEVNULL, start_new_session=True)
+                                           stderr=log, stdin=subprocess.DEVNULL, preexec_fn=os.setpgrp)
                 self.running.add(process.pid)
             timer = threading.Timer(self.timeout, kill_group, [process.pid])
             timer.start()
@@ -98,7 +99,7 @@ def run_all(tests: list[Test], jobs: int, report: Path, timeout: float = TIMEOUT
         print("no test was selected")
         return 1
     raise_open_file_limit()
-    # The tests are in sessions of their own, so signals reach them only through `Pool.close`.
+    # The tests are in process groups of their own, so signals reach them only through `Pool.close`.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     pool, slots = Pool(timeout), threading.Semaphore(0)
