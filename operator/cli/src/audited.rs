@@ -212,6 +212,7 @@ mod tests {
                 "migration.accept|a@b.org|migration accept a@b.org --loss 0a1b 2c3d",
             ),
             ("mailbox import a@b.org --from-mbox m --dry-run", ""),
+            ("backup create --to s3://mail/a", "backup.now|cluster|backup now --to s3://mail/a"),
             ("queue list", ""),
         ] {
             let matches =

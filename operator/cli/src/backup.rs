@@ -41,6 +41,7 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
     /// Back up the mail service now.
+    #[command(visible_alias = "create")]
     Now(NowArgs),
     /// List the backups in a repository, newest first.
     List {

@@ -23,7 +23,7 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(super) enum DirectoryCommand {
     /// Show each MailDirectory with the changes that wait for confirmation. Exits with 1 if one cannot be followed.
-    #[command(visible_alias = "status")]
+    #[command(visible_aliases = ["status", "list"])]
     Plan,
     /// Allow a plan to be applied.
     Confirm {

@@ -29,6 +29,7 @@ const NAMED: usize = 3;
 #[derive(Debug, Subcommand)]
 pub(super) enum DomainCommand {
     /// Show the required DNS records and the state of each.
+    #[command(visible_alias = "list")]
     Dns(DnsArgs),
     /// Show who sends in a domain's name, TLS failures and complaints, from the reports of other mail systems.
     Reports(ReportsArgs),

@@ -440,6 +440,26 @@ mod tests {
     }
 
     #[test]
+    fn an_obvious_guess_runs_the_command_that_was_meant() {
+        let parse = |line: &str| {
+            format!("{:?}", Cli::try_parse_from(format!("quorumail {line}").split(' ')).unwrap())
+        };
+        for (guess, meant) in [
+            ("mailbox list", "mailbox usage"),
+            ("mailbox list a@example.org -o json", "mailbox usage a@example.org -o json"),
+            ("mailbox password a@example.org", "mailbox passwd a@example.org"),
+            ("list list", "list status"),
+            ("list reject a@example.org ID", "list refuse a@example.org ID"),
+            ("domain list", "domain dns"),
+            ("directory list", "directory plan"),
+            ("migration list", "migration status"),
+            ("backup create --to file:///b", "backup now --to file:///b"),
+        ] {
+            assert_eq!(parse(guess), parse(meant));
+        }
+    }
+
+    #[test]
     fn wrong_usage_is_refused() {
         for line in [
             "quorumail",

@@ -14,6 +14,7 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(super) enum ListCommand {
     /// Show mailing lists with their member and pending counts.
+    #[command(visible_alias = "list")]
     Status {
         /// Show only these lists.
         addresses: Vec<String>,
@@ -44,6 +45,7 @@ pub(super) enum ListCommand {
         what: Vec<String>,
     },
     /// Discard held posts and subscription requests, without notifying anyone.
+    #[command(visible_alias = "reject")]
     Refuse {
         /// Address of the list.
         list: String,

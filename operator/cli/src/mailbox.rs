@@ -40,12 +40,14 @@ const USAGE_BATCH: usize = 1_000;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MailboxCommand {
-    /// Show mailbox usage.
+    /// List the mailboxes with their size, message count and last login.
+    #[command(visible_alias = "list")]
     Usage {
         /// Addresses [default: all mailboxes].
         addresses: Vec<String>,
     },
     /// Set a new password in the mailbox's Secret: generate and print one, or read it from standard input.
+    #[command(visible_alias = "password")]
     Passwd {
         /// Address of the mailbox.
         address: String,

@@ -36,6 +36,7 @@ pub(super) enum MigrationCommand {
     /// none is selected.
     Plan(Which),
     /// Show progress, time left and problems. Exits with 1 if mailboxes are Done and no old account can be checked.
+    #[command(visible_alias = "list")]
     Status {
         /// Show the report of these mailboxes.
         addresses: Vec<String>,
