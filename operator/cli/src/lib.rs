@@ -23,6 +23,7 @@ mod domain_reports;
 mod erase;
 mod export;
 mod from_csv;
+mod help;
 mod import;
 mod incident;
 mod keep;
@@ -64,7 +65,7 @@ mod volume;
 
 use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use quorumail_client::admin::AdminError;
 use quorumail_desk::manifest;
 use quorumail_dev::DevError;
@@ -263,8 +264,11 @@ const SETTLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 pub fn main() -> ExitCode {
     // An error means that a provider is installed already, which is as good.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let cli = Cli::parse();
-    let audited = Audited::of(&Cli::command(), &Cli::command().get_matches());
+    let mut program = help::grouped(Cli::command());
+    let matches = program.get_matches_mut();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut program).exit());
+    // Not `program`: parsing has copied the global options into its commands.
+    let audited = Audited::of(&Cli::command(), &matches);
     if matches!(cli.command, Command::Dev(_)) {
         // The console and its background work run in this process.
         quorumail_logging::start(

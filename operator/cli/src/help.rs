@@ -1,0 +1,96 @@
+//! The top-level help, which lists the commands in groups. clap itself has only one heading for all commands.
+
+use clap::Command;
+
+/// Headings and their commands, in the order of the help. Running the service comes first.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Run the service", &["dev", "status", "mailbox", "list", "domain", "queue", "backup", "restore"]),
+    ("Monitor and troubleshoot", &["diagnose", "trace", "probe", "report", "check", "support-bundle"]),
+    ("Maintain the cluster and its copies", &["node", "partition", "verify", "standby", "volume"]),
+    ("Filter and review mail", &["policy", "quarantine", "search", "recall"]),
+    ("Move users and data", &["migration", "directory", "collection"]),
+    ("Support desk", &["ticket", "incident", "approval", "audit"]),
+];
+
+/// Replaces the list of commands in the help of `program` with the grouped one.
+pub(super) fn grouped(program: Command) -> Command {
+    let header = *program.get_styles().get_header();
+    let template = format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n\
+         {{before-help}}{header}Options:{header:#}\n{{options}}{{after-help}}"
+    );
+    let listing = listing(&program);
+    program
+        .help_template(template)
+        .before_help(listing)
+        .after_help("Run `quorumail help COMMAND` for the subcommands and options of a command.")
+}
+
+fn listing(program: &Command) -> String {
+    let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
+    let width = program.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let mut text = String::new();
+    for (heading, names) in GROUPS {
+        text.push_str(&format!("{header}{heading}:{header:#}\n"));
+        for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            text.push_str(&format!("  {literal}{:width$}{literal:#}  {about}\n", command.get_name()));
+        }
+        text.push('\n');
+    }
+    text.trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::Cli;
+
+    /// The help that a command line prints, and its exit status.
+    fn help(line: &str) -> (String, i32) {
+        let error = grouped(Cli::command()).try_get_matches_from(line.split(' ')).unwrap_err();
+        (error.to_string(), error.exit_code())
+    }
+
+    #[test]
+    fn every_visible_command_is_in_exactly_one_group() {
+        let program = Cli::command();
+        let mut visible: Vec<&str> = program
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set())
+            .map(Command::get_name)
+            .collect();
+        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        visible.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, visible);
+    }
+
+    #[test]
+    fn every_way_to_ask_for_help_lists_the_same_groups_with_the_main_job_first() {
+        let mut listings = Vec::new();
+        for (line, status) in
+            [("quorumail --help", 0), ("quorumail -h", 0), ("quorumail help", 0), ("quorumail", 2)]
+        {
+            let (text, code) = help(line);
+            assert_eq!(code, status, "{line}");
+            let (commands, options) = text.split_once("\n\nOptions:\n").unwrap();
+            assert!(commands.contains("\n\nRun the service:\n  dev "), "{text}");
+            assert!(commands.contains("Inspect and manage the mail queues"), "{text}");
+            assert!(options.contains("--namespace") && options.contains("--version"), "{text}");
+            listings.push(commands.to_owned());
+        }
+        listings.dedup();
+        assert_eq!(listings.len(), 1, "{listings:#?}");
+    }
+
+    #[test]
+    fn the_help_of_mailbox_shows_list() {
+        let (text, _) = help("quorumail mailbox --help");
+        let usage = text.lines().find(|line| line.starts_with("  usage ")).unwrap();
+        assert!(usage.contains("list]"), "{text}");
+        assert!(!text.contains("Run the service"), "{text}");
+    }
+}
