@@ -239,12 +239,8 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Data
 fn check_access(dir: &Path) -> Result<(), DataDirError> {
     let user = nix::unistd::geteuid().as_raw();
     for (wanted, right) in [("read", AccessFlags::R_OK), ("written", AccessFlags::W_OK)] {
-        nix::unistd::eaccess(dir, right | AccessFlags::X_OK).map_err(|reason| DataDirError::NoAccess {
-            dir: dir.to_owned(),
-            wanted,
-            user,
-            reason,
-        })?;
+        quorumail_os::check_access(dir, right | AccessFlags::X_OK)
+            .map_err(|reason| DataDirError::NoAccess { dir: dir.to_owned(), wanted, user, reason })?;
     }
     Ok(())
 }

@@ -35,7 +35,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     // A transparent huge page is resident as a whole, however little of it is in use. Old kernels refuse the call.
-    let _ = nix::sys::prctl::set_thp_disable(true);
+    let _ = quorumail_os::disable_huge_pages();
     let arguments = Arguments::parse();
     quorumail_logging::start("info,openraft=warn");
     // Fails only when it is installed already.

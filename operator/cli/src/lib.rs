@@ -264,6 +264,8 @@ const SETTLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 pub fn main() -> ExitCode {
     // An error means that a provider is installed already, which is as good.
     let _ = rustls::crypto::ring::default_provider().install_default();
+    // Most commands work within the old limit too.
+    let _ = quorumail_os::raise_low_open_file_limit();
     let mut program = help::grouped(Cli::command());
     let matches = program.get_matches_mut();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut program).exit());

@@ -10,7 +10,6 @@
 //! So a slow client delays nobody else, and half-received messages cannot deadlock.
 
 mod budget;
-mod cgroup;
 mod incoming;
 mod loan;
 mod plan;
@@ -18,11 +17,11 @@ mod pool;
 mod spool;
 
 pub use budget::{Budget, Usage};
-pub use cgroup::cgroup_limit;
 pub use incoming::Incoming;
 pub use loan::Loan;
 pub use plan::{DEFAULT_LIMIT, Plan};
 pub use pool::Reservation;
+pub use quorumail_os::cgroup_limit;
 
 /// Bytes that a connection may buffer without a reservation. Short messages never wait for the budget.
 pub const ALLOWANCE: usize = 32 * 1024;

@@ -160,11 +160,8 @@ impl Disk {
     }
 
     fn look(&self) {
-        match nix::sys::statvfs::statvfs(&self.dir) {
-            Ok(found) => {
-                let block = found.fragment_size();
-                let free = block.saturating_mul(found.blocks_available());
-                let size = block.saturating_mul(found.blocks());
+        match quorumail_os::disk_space(&self.dir) {
+            Ok(quorumail_os::DiskSpace { free, size, .. }) => {
                 self.free.store(free, Relaxed);
                 self.size.store(size, Relaxed);
                 let marks = Marks::new(self.configured, size);

@@ -35,7 +35,6 @@ const COMPRESS_AT_ONCE: usize = 2 * WRITE_FROM;
 const TLS_BUFFER: usize = 16 * 1024;
 /// Unsent octets in the kernel's buffer of a socket. That buffer counts against a container's memory limit, and would
 /// otherwise grow to megabytes for each slow client.
-#[cfg(target_os = "linux")]
 const UNSENT_LIMIT: u32 = 64 * 1024;
 
 const REVOKED: &str = "* BYE the account or its password was changed; log in again";
@@ -109,8 +108,7 @@ impl Connection {
         shutdown: CancellationToken,
     ) -> Self {
         // Without it the connection only takes more memory.
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_LIMIT);
+        let _ = quorumail_os::limit_unsent(&stream, UNSENT_LIMIT);
         let framer = Framer::streaming(max_message as u64);
         let revoked = CancellationToken::new();
         Self {

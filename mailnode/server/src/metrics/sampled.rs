@@ -94,10 +94,8 @@ pub(super) fn process() -> String {
         text.gauge("memory_allocated_bytes", "Heap memory in use.").value(allocated);
     }
     let mut text = text.into_text();
-    let resident =
-        std::fs::read_to_string("/proc/self/status").ok().and_then(|status| resident_bytes(&status));
-    let descriptors = std::fs::read_dir("/proc/self/fd").map(Iterator::count).ok();
-    let threads = std::fs::read_dir("/proc/self/task").map(Iterator::count).ok();
+    let resident = quorumail_os::resident_memory();
+    let (descriptors, threads) = (quorumail_os::open_file_count(), quorumail_os::thread_count());
     let max_descriptors = getrlimit(Resource::Nofile).current.and_then(|n| i64::try_from(n).ok());
     for (name, help, value) in [
         ("process_resident_memory_bytes", "Resident memory.", resident),
@@ -110,10 +108,4 @@ pub(super) fn process() -> String {
         }
     }
     text
-}
-
-/// From the text of proc(5) `/proc/self/status`.
-fn resident_bytes(status: &str) -> Option<i64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<i64>().ok()?.checked_mul(1024)
 }

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use quorumail_access::disk::Disk;
 use quorumail_config::{Config, ConfiguredRates, Limits};
 use quorumail_consensus::Consensus;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -118,14 +118,13 @@ fn log(resources: Resources, sizing: &Sizing) {
 
 /// 0 if it cannot be determined, which [`Disk`] logs.
 pub(crate) fn volume_size(dir: &Path) -> u64 {
-    nix::sys::statvfs::statvfs(dir).map_or(0, |found| found.fragment_size().saturating_mul(found.blocks()))
+    quorumail_os::disk_space(dir).map_or(0, |space| space.size)
 }
 
 /// Raises the soft limit on open files to the hard one, and returns the limit in effect. Container runtimes may start a
 /// process with a soft limit of 1,024, for the sake of select(2), which is not used here.
 fn raise_open_files() -> u64 {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+    if let Err(error) = quorumail_os::raise_open_file_limit() {
         tracing::warn!(%error, "failed to raise the limit on open files");
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)

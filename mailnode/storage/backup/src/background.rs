@@ -10,10 +10,6 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::oneshot;
 
-/// The lowest priority short of idle scheduling; see nice(2).
-#[cfg(target_os = "linux")]
-const LOWEST_PRIORITY: i32 = 19;
-
 /// Starts `work` immediately on its own low-priority thread. The work continues if the future is dropped.
 ///
 /// Do not use it for work that others wait on, such as writing files: a journal sync may wait for any write to its
@@ -51,18 +47,11 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     }
 }
 
-/// Only on Linux does each thread have its own nice value (setpriority(2)), and it cannot lower that again. The idle
-/// policy (sched(7)) is unsuitable: it also gives reads idle priority, so each waits ten seconds on a busy disk and
-/// blocks every thread that needs the same page.
-#[cfg(target_os = "linux")]
 fn yield_to_others() {
-    if let Err(error) = rustix::process::setpriority_process(None, LOWEST_PRIORITY) {
+    if let Err(error) = quorumail_os::lower_thread_priority() {
         tracing::debug!(%error, "failed to lower the priority of a backup thread; it runs at the same priority as mail");
     }
 }
-
-#[cfg(not(target_os = "linux"))]
-fn yield_to_others() {}
 
 /// The CPU time that the calling thread has used.
 pub(crate) fn processor_time() -> Duration {
@@ -93,6 +82,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn only_its_own_thread_gives_way() {
+        const LOWEST_PRIORITY: i32 = 19;
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let before = nice();
         assert_eq!(background(nice).await, LOWEST_PRIORITY);

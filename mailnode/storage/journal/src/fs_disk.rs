@@ -8,6 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorumail_os::reserve;
+
 use crate::disk::{DirLock, Disk, DiskFile};
 
 /// Mail is private to the user that the server runs as.
@@ -15,7 +17,7 @@ const FILE_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o700;
 /// Name of the file that a process locks while it uses the directory.
 const LOCK_FILE: &str = "lock";
-/// Slices in one vectored write; Linux takes at most 1024 (`IOV_MAX`).
+/// Slices in one vectored write; Linux and macOS take at most 1024 (`IOV_MAX`).
 const MAX_SLICES: usize = 1024;
 
 /// A directory of the file system.
@@ -91,14 +93,8 @@ impl Disk for FsDisk {
         Ok(Box::new(FsFile(OpenOptions::new().read(true).write(true).open(self.path(name))?)))
     }
 
-    #[cfg(target_os = "linux")]
     fn prefetch(&self, name: &str) {
-        use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-        const PAGE: nix::libc::off_t = 4096;
-        if let Ok(file) = File::open(self.path(name)) {
-            // The read that follows reports what is wrong with the file.
-            let _ = posix_fadvise(&file, 0, PAGE, PosixFadviseAdvice::POSIX_FADV_WILLNEED);
-        }
+        quorumail_os::prefetch_first_page(&self.path(name));
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -114,10 +110,7 @@ impl Disk for FsDisk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        let found = nix::sys::statvfs::statvfs(&self.dir)?;
-        // The types of both differ from system to system.
-        #[allow(clippy::useless_conversion)]
-        Ok(u64::from(found.blocks_available()).saturating_mul(u64::from(found.fragment_size())))
+        Ok(quorumail_os::disk_space(&self.dir)?.free)
     }
 
     fn now(&self) -> Duration {
@@ -131,26 +124,6 @@ impl Disk for FsDisk {
 
 fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
-}
-
-/// Reserves space for `len` bytes from `offset` on, which read as zeros.
-fn reserve(file: &File, offset: u64, len: u64) -> io::Result<()> {
-    if len == 0 {
-        return Ok(());
-    }
-    #[cfg(target_os = "linux")]
-    {
-        use nix::errno::Errno;
-        let (from, bytes) = (offset.try_into(), len.try_into());
-        let (Ok(from), Ok(bytes)) = (from, bytes) else { return Err(io::ErrorKind::FileTooLarge.into()) };
-        match nix::fcntl::posix_fallocate(file, from, bytes) {
-            Ok(()) => return Ok(()),
-            // The file system cannot preallocate, so space is allocated on write.
-            Err(Errno::EOPNOTSUPP | Errno::ENOSYS | Errno::EINVAL) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    file.set_len(offset + len)
 }
 
 #[derive(Debug)]
@@ -196,12 +169,7 @@ impl DiskFile for FsFile {
     }
 
     fn forget_cached(&self) -> io::Result<()> {
-        #[cfg(target_os = "linux")]
-        {
-            use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-            posix_fadvise(&self.0, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
-        }
-        Ok(())
+        quorumail_os::evict_cached(&self.0)
     }
 }
 

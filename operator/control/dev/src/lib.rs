@@ -656,7 +656,7 @@ fn watch_files(files: &[PathBuf], dir: &Path, tell: mpsc::Sender<()>) -> Option<
     let (mut watched, mut single): (BTreeSet<PathBuf>, BTreeSet<PathBuf>) = Default::default();
     let own = [state::CREDENTIALS, overlay::FILE].map(|name| dir.join(name));
     for file in files.iter().chain(&own) {
-        let file = std::path::absolute(file).unwrap_or_else(|_| file.clone());
+        let file = quorumail_os::watch_event_path(file).unwrap_or_else(|_| file.clone());
         if file.is_dir() {
             watched.insert(file);
         } else if let Some(parent) = file.parent() {
@@ -666,7 +666,7 @@ fn watch_files(files: &[PathBuf], dir: &Path, tell: mpsc::Sender<()>) -> Option<
         }
     }
     let dirs: Vec<PathBuf> =
-        files.iter().filter_map(|f| std::path::absolute(f).ok()).filter(|f| f.is_dir()).collect();
+        files.iter().filter_map(|f| quorumail_os::watch_event_path(f).ok()).filter(|f| f.is_dir()).collect();
     let concerns = move |path: &PathBuf| {
         single.contains(path)
             || resources::is_resource_file(path)

@@ -20,7 +20,6 @@ const READ_BYTES: usize = 4 * 1024;
 /// Bytes of output that are gathered before they are written, and that TLS buffers: one record (RFC 8446 5.1).
 const WRITE_BYTES: usize = 16 * 1024;
 /// Unsent bytes in the kernel's buffer, which counts against a container's memory limit.
-#[cfg(target_os = "linux")]
 const UNSENT_LIMIT: u32 = 64 * 1024;
 /// For the last line and the TLS shutdown.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,8 +55,7 @@ impl Connection {
     ) -> Self {
         // Both only tune the socket.
         let _ = stream.set_nodelay(true);
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_LIMIT);
+        let _ = quorumail_os::limit_unsent(&stream, UNSENT_LIMIT);
         Self {
             stream: Box::new(stream),
             remote,

@@ -357,25 +357,10 @@ fn take_written(written: &Receiver<Written>) -> Vec<Written> {
 }
 
 /// Syncs files and directories, with one call per file system where the operating system supports that.
-#[cfg(target_os = "linux")]
-fn sync<'p>(disks: &Disks, _: impl Iterator<Item = &'p Path>) -> Result<(), RestoreError> {
+fn sync<'p>(disks: &Disks, changed: impl Iterator<Item = &'p Path>) -> Result<(), RestoreError> {
     let disks: Vec<Arc<File>> = disks.lock().values().cloned().collect();
-    for disk in disks {
-        nix::unistd::syncfs(&disk).map_err(|error| RestoreError::Io {
-            action: "flush messages to disk".to_owned(),
-            source: error.into(),
-        })?;
-    }
-    Ok(())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn sync<'p>(_: &Disks, changed: impl Iterator<Item = &'p Path>) -> Result<(), RestoreError> {
-    // Many paths name the same directory.
-    let changed: std::collections::BTreeSet<&Path> = changed.collect();
-    changed
-        .into_iter()
-        .try_for_each(|path| File::open(path).and_then(|file| file.sync_all()).map_err(failed("sync", path)))
+    quorumail_os::sync_batch(&disks, changed)
+        .map_err(|source| RestoreError::Io { action: "flush messages to disk".to_owned(), source })
 }
 
 /// Writes one mailbox, message by message.

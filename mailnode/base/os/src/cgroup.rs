@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 /// cgroup v1 reports "no limit" as a number close to 2^63.
 const UNLIMITED: u64 = 1 << 60;
 
-/// The lowest memory limit of this process's cgroup and its ancestors, in bytes. `None` without a limit.
+/// The lowest memory limit of this process's cgroup and its ancestors, in bytes. `None` without a limit, and on macOS.
 pub fn cgroup_limit() -> Option<u64> {
     limit(&fs::read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))
 }
