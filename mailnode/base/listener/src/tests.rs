@@ -142,6 +142,7 @@ async fn invalid_oversized_and_stalled_headers_are_closed_and_delay_nobody() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
 async fn pending_headers_are_bounded_and_do_not_block_other_networks() {
     let mut server = Server::trusting("127.0.0.1/32", 2);
     let _waiting = [server.send(b"PROXY ").await, server.send(b"PROXY ").await];

@@ -128,6 +128,7 @@ async fn reading(cluster: &Cluster, imap: &mut Imap, command: &str) -> (String, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "counts reads in /proc")]
 async fn a_small_read_of_a_large_message_reads_little() {
     // With such a mix of one and two bytes, UTF-8 does not compress.
     let mut random = pseudo_random();
@@ -139,6 +140,7 @@ async fn a_small_read_of_a_large_message_reads_little() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "counts reads in /proc")]
 async fn a_small_read_of_a_compressed_message_reads_at_most_one_frame_more() {
     check_small_reads(&lines(8 << 20), 4_000_000, 64 * KIB).await;
 }

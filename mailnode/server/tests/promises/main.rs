@@ -8,6 +8,7 @@ mod bad_input;
 mod cluster;
 mod corruption;
 mod demotion;
+#[cfg(target_os = "linux")] // Fills /dev/shm.
 mod disk;
 mod empty_volumes;
 mod extensions;

@@ -350,14 +350,8 @@ fn host(node: usize) -> IpAddr {
 }
 
 /// An offset at which all ports of all nodes are free, above those of tests/e2e/dev.py and below the ephemeral ports.
-/// Abstract sockets reserve them against other clusters, also those of other processes, until this process ends.
+/// They stay reserved until this process ends.
 fn free_offset(nodes: usize) -> u16 {
-    use std::os::{linux::net::SocketAddrExt, unix::net};
-    let reserve = |port: u16| {
-        net::UnixDatagram::bind_addr(&net::SocketAddr::from_abstract_name(format!(
-            "quorumail-test-port-{port}"
-        ))?)
-    };
     for _ in 0..200 {
         let offset = rand::random_range(20_000..23_000);
         let ports = ALL_PORTS.map(|port| port as u16 + offset);
@@ -368,5 +362,20 @@ fn free_offset(nodes: usize) -> u16 {
             return offset;
         }
     }
-    panic!("no free ports");
+    panic!("no free ports; on macOS, add each node's address with `sudo ifconfig lo0 alias 127.0.0.N`");
+}
+
+/// Reserves a port against other clusters, also those of other processes, while the abstract socket is open.
+#[cfg(target_os = "linux")]
+fn reserve(port: u16) -> std::io::Result<std::os::unix::net::UnixDatagram> {
+    use std::os::{linux::net::SocketAddrExt, unix::net};
+    net::UnixDatagram::bind_addr(&net::SocketAddr::from_abstract_name(format!("quorumail-test-port-{port}"))?)
+}
+
+/// The same with a locked file, because only Linux has abstract sockets.
+#[cfg(not(target_os = "linux"))]
+fn reserve(port: u16) -> std::io::Result<std::fs::File> {
+    let file = std::fs::File::create(std::env::temp_dir().join(format!("quorumail-test-port-{port}")))?;
+    file.try_lock()?;
+    Ok(file)
 }

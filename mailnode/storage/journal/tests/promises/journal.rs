@@ -286,6 +286,7 @@ fn a_damaged_record_is_noticed_when_it_is_read() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "lists open files in /proc")]
 fn more_segments_than_open_files_can_be_read() {
     let dir = TempDir::new().unwrap();
     let options = Options { segment_bytes: 128, ..small(&dir) };
