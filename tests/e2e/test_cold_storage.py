@@ -1,4 +1,4 @@
-"""`spec.coldStorage`: old mail is only in the bucket. In `make test`, the model test covers it."""
+"""`spec.coldStorage`: old mail is only in the bucket. In `make ci`, the model test covers it."""
 
 import contextlib
 import os
