@@ -13,7 +13,6 @@ mod search;
 
 use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_access::{
     auth::{self, Authenticator, Purpose},
@@ -24,6 +23,7 @@ use quorumail_imap::{
     LoginFailure, Mailbox, Message, Millis, Octets, Selection, Since, SpecialUse, Stored, UidSet,
 };
 use quorumail_memory::Budget;
+use quorumail_opaque::async_impl;
 use quorumail_store::{Flag, FoundMessage, MessageMeta, ModSeq, StoreFlags, Timestamp, Uid};
 use tokio_util::sync::CancellationToken;
 
@@ -83,7 +83,7 @@ pub struct ImapAdapter {
     pub mailboxes: Mailboxes,
 }
 
-#[async_trait]
+#[async_impl]
 impl Backend for ImapAdapter {
     async fn login(
         &self,
@@ -121,7 +121,7 @@ impl Backend for ImapAdapter {
 
 struct OpenBody(mailbox::Body);
 
-#[async_trait]
+#[async_impl]
 impl Body for OpenBody {
     async fn read(&self, range: Range<u32>) -> Result<Option<Bytes>, Failure> {
         self.0.read(range).await.map_err(failure)
@@ -150,7 +150,7 @@ impl OpenMailbox {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Mailbox for OpenMailbox {
     async fn folders(&self) -> Result<Vec<Folder>, Failure> {
         Ok(self.0.folders().await.map_err(failure)?.into_iter().map(folder_out).collect())

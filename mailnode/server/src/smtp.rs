@@ -2,11 +2,11 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_access::auth::{self, Authenticator, Purpose};
 use quorumail_events::{Client, Refused};
 use quorumail_message::{Address, MailParameters};
+use quorumail_opaque::async_impl;
 use quorumail_pipeline::{AcceptRequest, Accepted, Inbound, Origin, Pipeline, Rejection};
 use quorumail_smtp::{AuthFailure, Backend, Envelope, Identity, Refusal, Reject, Service};
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ pub struct SmtpAdapter {
     pub pipeline: Arc<Pipeline>,
 }
 
-#[async_trait]
+#[async_impl]
 impl Backend for SmtpAdapter {
     async fn authenticate(
         &self,

@@ -6,7 +6,6 @@ use std::{
 };
 
 use anyhow::Context as _;
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_config::{self as config, RelayTls};
 use quorumail_delivery::{
@@ -14,6 +13,7 @@ use quorumail_delivery::{
     RemoteEnvelope, Session, SmtpTransport, Tls, TlsReport, Transport, Worker, legacy::Verifier,
 };
 use quorumail_message::Address;
+use quorumail_opaque::async_impl;
 use quorumail_smtp::client;
 use rustls::RootCertStore;
 
@@ -55,7 +55,7 @@ impl<T> Outgoing<T> {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl<T: Transport> Transport for Outgoing<T> {
     async fn send(
         &self,
@@ -237,7 +237,7 @@ mod tests {
     #[derive(Default)]
     struct Relay(Mutex<Vec<String>>);
 
-    #[async_trait]
+    #[async_trait::async_trait]
     impl Transport for Relay {
         async fn send(
             &self,

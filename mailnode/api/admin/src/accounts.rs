@@ -14,6 +14,7 @@ use quorumail_access::{
     password_change::{ChangeError, Passwords, Reset},
 };
 use quorumail_message::Address;
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     Account, GetCredentialFingerprintRequest, GetCredentialFingerprintResponse, GetDeclaredHashesRequest,
     GetDeclaredHashesResponse, ListAccountsRequest, ListAccountsResponse, ResetPasswordRequest,
@@ -68,7 +69,7 @@ impl AccountService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Accounts for AccountService {
     async fn verify_login(
         &self,

@@ -10,6 +10,7 @@ use futures::{Stream, StreamExt as _, stream::FuturesUnordered};
 use quorumail_access::{groups::Groups, watch::Watchers};
 use quorumail_consensus::GroupId;
 use quorumail_net::{channels, tls::InternalTls};
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     ChangedMailboxes, WatchPartitionRequest,
     mailbox_changes_client::MailboxChangesClient,
@@ -50,7 +51,7 @@ impl ChangeService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl MailboxChanges for ChangeService {
     type WatchPartitionStream = Pin<Box<dyn Stream<Item = Result<ChangedMailboxes, Status>> + Send>>;
 

@@ -7,6 +7,7 @@ use quorumail_calendars::{
     Account, Collection, Error, Kind, Properties,
     import::{Outcome, Source},
 };
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     CollectionList, ExportItemsRequest, ExportedItems, ImportItemsRequest, ImportedItems, ItemChange,
     ItemCollection, ItemResult, ListCollectionsRequest,
@@ -51,7 +52,7 @@ fn named(collection: &ItemCollection) -> (Kind, &str) {
     (kind, if collection.id.is_empty() { kind.default_id() } else { &collection.id })
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Collections for CollectionService {
     async fn list_collections(
         &self,

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, DIRECTORY, Groups};
+use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
         ApplyDirectoryResponse, ApplyExtendedRequest, DomainExtension, GetDeletedExtensionRequest,
@@ -33,7 +34,7 @@ impl ExtensionService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Extensions for ExtensionService {
     async fn apply_extended(
         &self,

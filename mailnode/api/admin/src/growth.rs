@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorumail_access::groups::Groups;
 use quorumail_consensus::GrowError;
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     GrowPartitionsRequest, GrowPartitionsResponse,
     partitions_server::{Partitions, PartitionsServer},
@@ -25,7 +26,7 @@ impl GrowthService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Partitions for GrowthService {
     async fn grow(
         &self,

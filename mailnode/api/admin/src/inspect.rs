@@ -8,6 +8,7 @@ use quorumail_access::{
     groups::{self, Groups},
 };
 use quorumail_message::Address;
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     AddressState, GetAddressesRequest, GetAddressesResponse,
     address_state::Kind,
@@ -64,7 +65,7 @@ impl InspectService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Inspect for InspectService {
     async fn get_addresses(
         &self,

@@ -4,6 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
+use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
         KeepPeriod, ListKeepPeriodsRequest, ListKeepPeriodsResponse, MailboxExtension, SetKeepPeriodRequest,
@@ -64,7 +65,7 @@ fn describe(directory: &Directory, record: &MailboxRecord, years: u32) -> KeepPe
     period
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl KeepPeriods for KeepService {
     async fn list_keep_periods(
         &self,

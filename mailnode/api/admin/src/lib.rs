@@ -60,6 +60,7 @@ use quorumail_net::{
     tls::{InternalTls, PublicTls},
     topology,
 };
+use quorumail_opaque::async_impl;
 use quorumail_pipeline::metrics::{DeliveryMetrics, VerdictMetrics};
 use quorumail_proto::admin::{
     ActOnListRequest, ActOnListResponse, ActOnQueueRequest, ActOnQueueResponse, ApplyDirectoryRequest,
@@ -164,7 +165,7 @@ fn failed(failure: CommandFailure) -> Status {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Admin for AdminService {
     type ListDirectoryStream = Pin<Box<dyn Stream<Item = Result<DirectoryEntry, Status>> + Send>>;
     type BackupGroupStream = backup::ProgressStream;

@@ -14,6 +14,7 @@ use quorumail_access::{
     scripts,
 };
 use quorumail_calendars::{Account, import, upcoming};
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     RestoreMailboxDataRequest, RestoreMailboxDataResponse, RestoredRecord,
     mailbox_data_server::{self, MailboxDataServer},
@@ -118,7 +119,7 @@ impl MailboxDataService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl mailbox_data_server::MailboxData for MailboxDataService {
     async fn restore_mailbox_data(
         &self,

@@ -9,6 +9,7 @@ use quorumail_access::{
     passkeys::{self, PasskeyError},
     password_change::Passwords,
 };
+use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
         AddPasskeyRequest, AddPasskeyResponse, GetSecondStepRequest, GetSecondStepResponse,
@@ -54,7 +55,7 @@ fn refused(error: PasskeyError) -> Status {
     Status::failed_precondition(error.to_string())
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Passkeys for PasskeyService {
     async fn get_second_step(
         &self,

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, pin::Pin, sync::Arc};
 
 use futures::Stream;
 use quorumail_access::groups::{Groups, WHOLE_READ_COPIES};
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     self, DeleteQuarantinedRequest, DeleteQuarantinedResponse, GetQuarantinedRequest, ListQuarantinedRequest,
     ListQuarantinedResponse, QuarantinedPiece, ReleaseQuarantinedRequest, ReleaseQuarantinedResponse,
@@ -75,7 +76,7 @@ impl QuarantineService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl quarantine_server::Quarantine for QuarantineService {
     type GetQuarantinedStream = Pin<Box<dyn Stream<Item = Result<QuarantinedPiece, Status>> + Send>>;
 

@@ -17,6 +17,7 @@ use quorumail_access::{
     read_scope,
 };
 use quorumail_consensus::GroupId;
+use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
         BlockMailRequest, BlockMailResponse, MailCopy, MailSelection, ReadMailCopyRequest,
@@ -369,7 +370,7 @@ fn shown(copy: &FoundCopy) -> [String; 4] {
     copy.fields.each_ref().map(|text| one_line(text, usize::MAX))
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Recalls for RecallService {
     async fn sweep_mail(
         &self,

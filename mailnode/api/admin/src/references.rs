@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_message::Address;
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     AddressHolder, DeskAddresses, GetHoldersResponse, LapsedReference, ListReusedReferencesRequest,
     ListReusedReferencesResponse, RestoreReferencesRequest, RestoreReferencesResponse, ReusedReference,
@@ -34,7 +35,7 @@ impl ReferenceService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl References for ReferenceService {
     async fn set_staff(&self, request: Request<DeskAddresses>) -> Result<Response<SetStaffResponse>, Status> {
         let DeskAddresses { desk, addresses, .. } = request.into_inner();

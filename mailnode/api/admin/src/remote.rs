@@ -1,6 +1,7 @@
 //! Reports the bodies that this node reads from the backup repository (remote.proto).
 
 use quorumail_maintenance::remote::RemoteBodies;
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     RemoteStatus, RemoteStatusRequest,
     remote_bodies_server::{self, RemoteBodiesServer},
@@ -17,7 +18,7 @@ impl RemoteService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl remote_bodies_server::RemoteBodies for RemoteService {
     async fn get_remote_status(
         &self,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_message::{Address, AddressError};
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     ListRenamesRequest, ListRenamesResponse, RenameRequest, RenameResponse, RenamedEntry,
     renames_server::{Renames, RenamesServer},
@@ -26,7 +27,7 @@ impl RenameService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Renames for RenameService {
     async fn rename(&self, request: Request<RenameRequest>) -> Result<Response<RenameResponse>, Status> {
         let RenameRequest { from, to } = request.into_inner();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorumail_access::groups::{self, CommandFailure, Groups};
 use quorumail_feedback::{AuthResult, Complaint, Kind, Overview, Row, Source, TlsFailure};
 use quorumail_message::Domain;
+use quorumail_opaque::async_impl;
 use quorumail_pipeline::reports::store;
 use quorumail_proto::admin::{
     self, DomainReports, GetDomainReportsRequest, RestoreReportRequest, RestoreReportResponse,
@@ -28,7 +29,7 @@ impl ReportService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Reports for ReportService {
     async fn get_domain_reports(
         &self,

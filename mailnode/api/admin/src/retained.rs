@@ -7,6 +7,7 @@ use quorumail_access::{
     disk::Disk,
     groups::{self, CommandFailure, DIRECTORY, Groups},
 };
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     DeletedMessagePiece, LegalHoldChange, ListLegalHoldChangesRequest, ListLegalHoldChangesResponse,
     RestoreDeletedMailboxRequest, RestoreDeletedMailboxResponse, RestoreDeletedMessageResponse,
@@ -89,7 +90,7 @@ fn parse_identity(bytes: &[u8]) -> Result<u128, Status> {
         .map_err(|_| Status::invalid_argument("an identity has 16 bytes"))
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl RetainedMail for RetainedMailService {
     async fn list_legal_hold_changes(
         &self,

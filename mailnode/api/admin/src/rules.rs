@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use quorumail_message::Address;
+use quorumail_opaque::async_impl;
 use quorumail_pipeline::Pipeline;
 use quorumail_proto::admin::{
     TestRulesRequest, TestRulesResponse,
@@ -25,7 +26,7 @@ impl RulesService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl MailRules for RulesService {
     async fn test_rules(
         &self,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_calendars::Audience;
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     ListGrantsRequest, ListGrantsResponse, ListedGrant, RestoreAclRequest, RestoreAclResponse,
     listed_grant::Source,
@@ -111,7 +112,7 @@ fn problem(
     (!folders.iter().any(|folder| share.covers(&folder.name))).then_some("no such folder")
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Sharing for SharingService {
     async fn list_grants(
         &self,

@@ -9,6 +9,7 @@ use quorumail_access::{
     credential::Credential,
     groups::{self, DIRECTORY, Groups},
 };
+use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
         AccountCompliance, ListComplianceRequest, ListComplianceResponse, RestoreEnrolmentsRequest,
@@ -60,7 +61,7 @@ impl SignInService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl SignInPolicy for SignInService {
     async fn list_compliance(
         &self,

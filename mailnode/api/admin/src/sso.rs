@@ -6,6 +6,7 @@ use quorumail_access::{
     auth::{Authenticator, Failure, Service},
     groups::Groups,
 };
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     FinishSignOnRequest, FinishSignOnResponse, GetSignOnFingerprintRequest, GetSignOnFingerprintResponse,
     StartSignOnRequest, StartSignOnResponse,
@@ -41,7 +42,7 @@ fn no_provider() -> Status {
     Status::unavailable("this node has no single sign-on provider")
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl SingleSignOn for SignOnService {
     async fn start_sign_on(
         &self,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorumail_access::groups::{self, DIRECTORY, Groups};
 use quorumail_consensus::GroupId;
 use quorumail_maintenance::{archiver::Archiver, demotion};
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     AccountIds, DemoteRequest, DemoteResponse, DemotionStatus, DkimKey, GetDemotionRequest,
     GetDkimKeysRequest, GetDkimKeysResponse, ListAccountIdsRequest, ListStagedBodiesRequest,
@@ -49,7 +50,7 @@ impl TakeoverService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Takeover for TakeoverService {
     async fn demote(&self, request: Request<DemoteRequest>) -> Result<Response<DemoteResponse>, Status> {
         if self.groups.consensus.level() < ACCOUNTS_LEVEL {

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorumail_access::groups::Groups;
 use quorumail_net::{channels, tls::InternalTls};
+use quorumail_opaque::async_impl;
 use quorumail_proto::trace::{
     LookupRequest, LookupResponse, SearchRequest, SearchResponse,
     trace_client::TraceClient,
@@ -52,7 +53,7 @@ impl TraceService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Trace for TraceService {
     async fn search(&self, request: Request<SearchRequest>) -> Result<Response<SearchResponse>, Status> {
         let _permit = self.searches.acquire().await.map_err(unavailable)?;
@@ -84,7 +85,7 @@ impl Local {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Node for Local {
     fn number(&self) -> u64 {
         self.node
@@ -100,7 +101,7 @@ struct Remote {
     channel: Result<Channel, String>,
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Node for Remote {
     fn number(&self) -> u64 {
         self.node

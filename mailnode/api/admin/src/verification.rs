@@ -6,6 +6,7 @@ use quorumail_access::groups::Groups;
 use quorumail_backup::{Cluster, Repository};
 use quorumail_consensus::GroupId;
 use quorumail_maintenance::{archiver::Archiver, digests, history};
+use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
         BodyHashes, BodyOwners, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
@@ -118,7 +119,7 @@ async fn digest(
     }))
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Verification for VerificationService {
     type DigestGroupStream = ReceiverStream<Result<DigestGroupProgress, Status>>;
 

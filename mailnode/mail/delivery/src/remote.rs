@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_message::{Address, MailParameters, TlsOption};
+use quorumail_opaque::async_impl;
 use quorumail_smtp_client::{CertificateCheck, Security, TlsProblem};
 
 use crate::{Credentials, Tls};
@@ -160,7 +161,7 @@ struct Unconnected<'a, T: ?Sized> {
     credentials: Option<Credentials>,
 }
 
-#[async_trait]
+#[async_impl]
 impl<T: Transport + ?Sized> Session for Unconnected<'_, T> {
     async fn send(
         self: Box<Self>,

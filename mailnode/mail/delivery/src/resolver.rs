@@ -11,6 +11,7 @@ use hickory_resolver::{
     system_conf::read_system_conf,
 };
 use quorumail_message::Domain;
+use quorumail_opaque::async_impl;
 use quorumail_smtp_client::Tlsa;
 
 use crate::dnssec::Dnssec;
@@ -131,7 +132,7 @@ fn name_server(addr: &SocketAddr) -> NameServerConfig {
     NameServerConfig::new(addr.ip(), true, connections.into())
 }
 
-#[async_trait]
+#[async_impl]
 impl Resolver for Dns {
     async fn mx(&self, domain: &Domain) -> Result<Vec<MxRecord>, LookupFailure> {
         // With the final dot the search list of resolv.conf, which Kubernetes fills, plays no part.

@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_message::{Address, Domain, MailParameters};
+use quorumail_opaque::async_impl;
 use quorumail_smtp_client::{
     self as client, Answer, Connection, Options, Outcome, Outgoing, Security, Target, Timeouts, TlsMode,
 };
@@ -104,7 +104,7 @@ impl SmtpTransport {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Transport for SmtpTransport {
     async fn send(
         &self,
@@ -148,7 +148,7 @@ struct SmtpSession<'a> {
     report: TlsReport<'a>,
 }
 
-#[async_trait]
+#[async_impl]
 impl Session for SmtpSession<'_> {
     async fn send(
         self: Box<Self>,

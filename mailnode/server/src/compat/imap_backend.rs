@@ -2,11 +2,11 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use async_trait::async_trait;
 use quorumail_access::{
     auth::Authenticator, disk::Disk, groups::Groups, mailbox::Mailboxes, watch::Watchers,
 };
 use quorumail_imap::{Backend, LoginFailure, Mailbox};
+use quorumail_opaque::async_impl;
 
 use crate::imap::ImapAdapter;
 pub use crate::imap::ImapDigests;
@@ -23,7 +23,7 @@ pub struct ImapBackend {
     pub disk: Arc<Disk>,
 }
 
-#[async_trait]
+#[async_impl]
 impl Backend for ImapBackend {
     async fn login(
         &self,

@@ -2,11 +2,11 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_access::{auth::Authenticator, disk::Disk, groups::Groups, signer::Signer};
 use quorumail_lists::Lists;
 use quorumail_message::{Address, Domain};
+use quorumail_opaque::async_impl;
 pub use quorumail_pipeline::Checks;
 use quorumail_pipeline::Pipeline;
 use quorumail_smtp::{AuthFailure, Backend, Envelope, Identity, Refusal, Reject, Service};
@@ -55,7 +55,7 @@ impl SmtpBackend {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Backend for SmtpBackend {
     async fn authenticate(
         &self,

@@ -1,13 +1,13 @@
 //! Adapts IMAP's ACL calls to the mailbox API.
 
-use async_trait::async_trait;
 use quorumail_access::mailbox::{FolderKey, Rights};
 use quorumail_imap::{Acl, Failure, FlagChange, Folder};
+use quorumail_opaque::async_impl;
 use quorumail_store::{StoreFlags, UnknownRight};
 
 use super::{OpenMailbox, failure};
 
-#[async_trait]
+#[async_impl]
 impl Acl for OpenMailbox {
     fn rights_on(&self, folder: &Folder) -> String {
         self.0.rights_on(FolderKey(folder.id), &folder.name).to_string()

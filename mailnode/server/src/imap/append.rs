@@ -1,8 +1,8 @@
 //! MULTIAPPEND and REPLACE over the mailbox API.
 
-use async_trait::async_trait;
 use quorumail_access::mailbox::{self, FolderKey};
 use quorumail_imap::{AppendTransaction, Appending, Failure, NewMessage};
+use quorumail_opaque::async_impl;
 use quorumail_store::{Timestamp, Uid};
 
 use super::{OpenMailbox, failure, flags_in};
@@ -13,7 +13,7 @@ fn message_in(NewMessage { flags, date, body }: NewMessage) -> mailbox::NewMessa
     mailbox::NewMessage { flags: flags_in(flags), date: date.map(Timestamp), body }
 }
 
-#[async_trait]
+#[async_impl]
 impl Appending for OpenMailbox {
     async fn begin<'a>(&'a self, folder: &str) -> Result<Box<dyn AppendTransaction + 'a>, Failure> {
         Ok(Box::new(Transaction(self.0.begin_append(folder).await.map_err(failure)?)))
@@ -31,7 +31,7 @@ impl Appending for OpenMailbox {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl AppendTransaction for Transaction<'_> {
     async fn stage(&mut self, messages: Vec<NewMessage>) -> Result<(), Failure> {
         let messages = messages.into_iter().map(message_in).collect();

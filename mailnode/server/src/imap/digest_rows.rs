@@ -1,8 +1,8 @@
 //! The IMAP adapter's bulk reads of digests.
 
-use async_trait::async_trait;
 use quorumail_access::mailbox::FolderKey;
 use quorumail_imap::{Digest, DigestRows, Failure, Millis, Rows};
+use quorumail_opaque::async_impl;
 
 use super::{OpenMailbox, failure, uids_in};
 
@@ -14,7 +14,7 @@ impl Rows for StoredRows {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl DigestRows for OpenMailbox {
     async fn rows(
         &self,

@@ -1,13 +1,13 @@
 //! Flags by UID ranges.
 
-use async_trait::async_trait;
 use quorumail_access::mailbox::FolderKey;
 use quorumail_imap::{Failure, FlagChange, FlagRanges, FlagRun, FlagTable, Flags, StoredRanges};
+use quorumail_opaque::async_impl;
 use quorumail_store::{ModSeq, Uid, UidRange};
 
 use super::{OpenMailbox, failure, flags_in, flags_out, mode_in, uids_out};
 
-#[async_trait]
+#[async_impl]
 impl FlagRanges for OpenMailbox {
     async fn flags(&self, folder: u64, ranges: &[(u32, u32)]) -> Result<FlagTable, Failure> {
         self.0.flags_in(FolderKey(folder), ranges_in(ranges)).await.map(table_out).map_err(failure)

@@ -1,13 +1,13 @@
 //! Recent messages, the first unseen one, and subscriptions by name.
 
-use async_trait::async_trait;
 use quorumail_access::mailbox::FolderKey;
 use quorumail_imap::{Failure, FolderCounts, FolderMarks, FolderState, Selection};
+use quorumail_opaque::async_impl;
 use quorumail_store::Uid;
 
 use super::{OpenMailbox, failure, selection_out};
 
-#[async_trait]
+#[async_impl]
 impl FolderState for OpenMailbox {
     async fn select_marked(&self, name: &str) -> Result<(Selection, Option<FolderMarks>), Failure> {
         let (selection, marks) = self.0.select_marked(name).await.map_err(failure)?;

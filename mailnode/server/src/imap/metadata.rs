@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_imap::{Failure, Metadata};
+use quorumail_opaque::async_impl;
 
 use super::{OpenMailbox, failure};
 
-#[async_trait]
+#[async_impl]
 impl Metadata for OpenMailbox {
     async fn entries(&self, folder: Option<&str>) -> Result<BTreeMap<String, Bytes>, Failure> {
         self.0.metadata(folder).await.map_err(failure)

@@ -2,25 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use quorumail_access::{
     mailbox::{self, AccountWatch, FolderKey, MailboxError, Rights, SHARED_NAMESPACE, USERS_NAMESPACE},
     read_scope,
 };
 use quorumail_imap::{Failure, Notifications, Snapshot, Watch, WatchedFolder};
+use quorumail_opaque::async_impl;
 
 use super::{OpenMailbox, failure, folder_out};
 
 struct OpenWatch(AccountWatch);
 
-#[async_trait]
+#[async_impl]
 impl Watch for OpenWatch {
     async fn changed(&mut self) {
         self.0.changed().await;
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Notifications for OpenMailbox {
     async fn snapshot(&self, known: &[u64], with_metadata: bool) -> Result<Snapshot, Failure> {
         // A scope of its own, so that the reads see everything from before the watch was made.

@@ -1,8 +1,8 @@
 //! QUOTA over the mailbox API.
 
-use async_trait::async_trait;
 use quorumail_access::mailbox::{self, FolderKey};
 use quorumail_imap::{Failure, QuotaRoot, Quotas};
+use quorumail_opaque::async_impl;
 
 use super::{OpenMailbox, failure};
 
@@ -12,7 +12,7 @@ fn root_out(mailbox::QuotaRoot { name, usage, quota }: mailbox::QuotaRoot) -> Qu
     QuotaRoot { name, bytes: usage.bytes, messages: usage.messages, max_bytes, max_messages }
 }
 
-#[async_trait]
+#[async_impl]
 impl Quotas for OpenMailbox {
     async fn root(&self, name: &str) -> Result<QuotaRoot, Failure> {
         self.0.quota_root(name).await.map(root_out).map_err(failure)

@@ -1,14 +1,14 @@
 //! The IMAP adapter's text search.
 
-use async_trait::async_trait;
 use quorumail_access::mailbox::FolderKey;
 use quorumail_imap::{Failure, TextSearch};
+use quorumail_opaque::async_impl;
 use quorumail_text::{TextHits, TextKey};
 use roaring::RoaringBitmap;
 
 use super::{OpenMailbox, failure};
 
-#[async_trait]
+#[async_impl]
 impl TextSearch for OpenMailbox {
     async fn search_text(
         &self,

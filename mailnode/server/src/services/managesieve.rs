@@ -2,7 +2,6 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use async_trait::async_trait;
 use quorumail_access::{
     auth::Reader,
     mailbox::Mailbox,
@@ -11,6 +10,7 @@ use quorumail_access::{
 use quorumail_listener::session::LoginFailure;
 use quorumail_managesieve::{Backend, Config, Failure, Scripts, Server};
 use quorumail_memory::Budget;
+use quorumail_opaque::async_impl;
 use quorumail_sieve::{EXTENSIONS, Folder, MAX_REDIRECTS, MAX_SCRIPT_BYTES};
 use quorumail_store::{Directory, MailboxId};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +23,7 @@ pub(super) fn server(services: Arc<Services>) -> Server {
     Server::new(config, services)
 }
 
-#[async_trait]
+#[async_impl]
 impl Backend for Services {
     async fn login(
         &self,
@@ -65,7 +65,7 @@ impl UserScripts {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Scripts for UserScripts {
     fn owner(&self) -> &str {
         &self.owner

@@ -2,7 +2,6 @@
 
 use std::{net::IpAddr, ops::Range, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_access::{
     auth::Reader,
@@ -11,7 +10,8 @@ use quorumail_access::{
 };
 use quorumail_listener::session::LoginFailure;
 use quorumail_memory::{Budget, Reservation};
-use quorumail_pop3::{Backend, Body, Maildrop, Message, Server, Unavailable};
+use quorumail_opaque::async_impl;
+use quorumail_pop3::{Body, Maildrop, Message, Server, Unavailable};
 use quorumail_store::{Flag, Octets, StoreFlags, Uid};
 use tokio_util::sync::CancellationToken;
 
@@ -26,8 +26,8 @@ pub(super) fn server(services: Arc<Services>) -> Server {
     Server::new(services.config.hostname.to_string(), services)
 }
 
-#[async_trait]
-impl Backend for Services {
+#[async_impl]
+impl quorumail_pop3::Backend for Services {
     async fn login(
         &self,
         user: &str,
@@ -92,7 +92,7 @@ fn each_uid(ranges: Vec<(Uid, Uid)>) -> impl Iterator<Item = Uid> + Send {
     ranges.into_iter().flat_map(|(first, last)| first.0..=last.0).map(Uid)
 }
 
-#[async_trait]
+#[async_impl]
 impl Maildrop for Inbox {
     fn uid_validity(&self) -> u32 {
         self.folder.uid_validity.0
@@ -119,7 +119,7 @@ impl Maildrop for Inbox {
 
 struct StoredBody(mailbox::Body);
 
-#[async_trait]
+#[async_impl]
 impl Body for StoredBody {
     async fn read(&self, range: Range<u32>) -> Result<Bytes, Unavailable> {
         self.0.read(range).await.ok().flatten().ok_or(Unavailable)

@@ -4,6 +4,7 @@ use std::{io, os::fd::AsFd as _, sync::Arc, time::Duration};
 
 use quorumail_config::Port;
 use quorumail_net::{channels, identity::Role, tls::InternalTls};
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     GetStandbyStatusRequest, PromoteStandbyRequest, StandbyStatus,
     standby_server::{self, StandbyServer},
@@ -25,7 +26,7 @@ impl StandbyService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl standby_server::Standby for StandbyService {
     async fn get_standby_status(
         &self,

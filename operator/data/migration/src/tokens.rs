@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use quorumail_http::{read_body, root_cause};
 use quorumail_onboarding::migration::{Credentials, JobConfig};
+use quorumail_opaque::async_impl;
 use quorumail_transfer::import::server::{Login, Renewal};
 use reqwest::{Certificate, Client};
 use ring::{
@@ -43,7 +43,7 @@ pub(crate) struct Tokens {
     ca: Option<String>,
 }
 
-#[async_trait]
+#[async_impl]
 impl Renewal for Tokens {
     async fn login(&self, user: &str) -> Result<Login, String> {
         let is_google = matches!(self.credentials, Credentials::Google { .. });

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use quorumail_access::password_change::Passwords;
 use quorumail_lists::Lists;
+use quorumail_opaque::async_impl;
 use quorumail_pipeline::account_access::{Depth, who_has_access};
 use quorumail_proto::admin::{
     AccessEntry, GetAccessRequest, GetAccessResponse, SecureAccountRequest, SecureAccountResponse,
@@ -28,7 +29,7 @@ impl AccessService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl AccountAccess for AccessService {
     async fn get_access(
         &self,

@@ -11,6 +11,7 @@ use std::{
 
 use quorumail_access::groups::{self, Groups};
 use quorumail_consensus::GroupId;
+use quorumail_opaque::async_impl;
 use quorumail_pipeline::Pipeline;
 use quorumail_proto::admin::{
     AppendDeskMailRequest, CommitRecordsRequest, CommitRecordsResponse, DeskMessage, FetchDeskMailRequest,
@@ -80,7 +81,7 @@ fn unexpected() -> Status {
     Status::internal("the partition returned an unexpected response")
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl DeskStore for DeskService {
     async fn read_records(
         &self,

@@ -7,6 +7,7 @@ mod user_settings;
 use std::sync::Arc;
 
 use quorumail_access::groups::{self, Groups};
+use quorumail_opaque::async_impl;
 use quorumail_proto::{
     MailboxSettings,
     admin::{
@@ -58,7 +59,7 @@ impl MigrationService {
 
 type Answer<T> = Result<Response<T>, Status>;
 
-#[tonic::async_trait]
+#[async_impl]
 impl Migration for MigrationService {
     async fn open_target(&self, request: Request<OpenTargetRequest>) -> Answer<MigrationTarget> {
         self.groups.directory_is_current().await.map_err(unreadable)?;

@@ -11,6 +11,7 @@ use quorumail_access::{
 };
 use quorumail_calendars::{Account, Collection, Role};
 use quorumail_message::Address;
+use quorumail_opaque::async_impl;
 use quorumail_pipeline::Pipeline;
 use quorumail_proto::{
     admin::{
@@ -48,7 +49,7 @@ impl UserSettingsService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl UserSettings for UserSettingsService {
     async fn merge_user_settings(
         &self,

@@ -10,6 +10,7 @@ use std::{sync::Arc, time::Duration};
 use quorumail_access::{auth::Authenticator, disk::Disk, groups::Groups};
 use quorumail_maintenance::mover;
 use quorumail_net::tls::InternalTls;
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::{
     CancelMoveRequest, GetMoveRequest, GetMoveResponse, GetNodeLoadRequest, ListMovesRequest,
     ListMovesResponse, ListPartitionUsageRequest, ListPartitionUsageResponse, MailboxMove, NodeLoad,
@@ -102,7 +103,7 @@ impl MoveService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl MailboxMoves for MoveService {
     async fn start_move(&self, request: Request<StartMoveRequest>) -> Result<Response<MailboxMove>, Status> {
         let request = request.into_inner();

@@ -5,6 +5,7 @@ use std::{error::Error, io, net::SocketAddr, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use quorumail_http::is_public;
 use quorumail_message::Domain;
+use quorumail_opaque::async_impl;
 use reqwest::{StatusCode, header::CONTENT_TYPE};
 
 use crate::{Resolver, TlsFailure};
@@ -81,7 +82,7 @@ impl HttpsPolicySource {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl PolicySource for HttpsPolicySource {
     async fn fetch(&self, domain: &Domain, resolver: &dyn Resolver) -> Result<String, PolicyFailure> {
         let host = format!("mta-sts.{domain}");

@@ -10,6 +10,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
+use quorumail_opaque::async_impl;
 use quorumail_proto::peer::forward_request::Kind;
 use quorumail_proto::peer::peer_server::Peer;
 use quorumail_proto::peer::{
@@ -76,7 +77,7 @@ fn decode<T: serde::de::DeserializeOwned>(call: &GroupCall) -> Result<T, Status>
     wire::decode(call.format, &call.payload).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-#[tonic::async_trait]
+#[async_impl]
 impl Peer for PeerService {
     type LaneStream = BoxStream<'static, Result<LaneReplies, Status>>;
     type PulseStream = ReceiverStream<Result<PulseEcho, Status>>;

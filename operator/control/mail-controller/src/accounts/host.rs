@@ -2,7 +2,6 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use async_trait::async_trait;
 use kube::ResourceExt as _;
 use quorumail_client::{admin::Listing, ownership::domain_of};
 use quorumail_core::{
@@ -11,6 +10,7 @@ use quorumail_core::{
     tenancy::Tenancy,
 };
 use quorumail_crds::{MailCluster, MailClusterSpec, MailDomain, MailPolicy, Mailbox, awaits_restore};
+use quorumail_opaque::async_impl;
 use quorumail_proto::admin::directory_result::Code;
 use quorumail_reconcile::accounts::{Approvals, Deferred, Host, PolicyStatuses, Report, Secrets};
 
@@ -46,7 +46,7 @@ pub(super) struct Kubernetes<'a> {
     pub(super) leaving: Vec<String>,
 }
 
-#[async_trait]
+#[async_impl]
 impl Host for Kubernetes<'_> {
     type Error = SyncError;
 

@@ -6,7 +6,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_trait::async_trait;
 use kube::{Client, ResourceExt as _, api::ObjectMeta};
 use quorumail_client::admin::AdminClient;
 use quorumail_core::{
@@ -25,6 +24,7 @@ use quorumail_desk::{
     labelled_staff,
     platform::ProbeResult,
 };
+use quorumail_opaque::async_impl;
 use tokio::time::{sleep, timeout};
 
 use crate::runtime::{
@@ -217,7 +217,7 @@ struct WatchView {
     desks: Arc<Vec<Arc<SupportDesk>>>,
 }
 
-#[async_trait]
+#[async_impl]
 impl View for WatchView {
     async fn resources(&self) -> Result<Arc<Resources>, DeskError> {
         Ok(self.stores.registry.snapshot.borrow().resources.get(&self.uid).unwrap_or(&self.own).clone())

@@ -7,7 +7,6 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use futures::{FutureExt as _, StreamExt as _};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
@@ -25,6 +24,7 @@ use quorumail_crds::{
 };
 use quorumail_desk::{DeskError, kubernetes::request};
 use quorumail_onboarding::{Change, Host, SecretData, Site, directory, migration};
+use quorumail_opaque::async_impl;
 use serde_json::Value;
 
 use crate::runtime::{
@@ -98,7 +98,7 @@ impl Kubernetes {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Host for Kubernetes {
     fn migrations(&self) -> Vec<Arc<MailMigration>> {
         self.stores.migrations.state()

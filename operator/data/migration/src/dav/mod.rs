@@ -2,10 +2,10 @@
 
 mod client;
 
-use async_trait::async_trait;
 use quorumail_inventory::{Item, Kind};
 use quorumail_message::percent;
 use quorumail_onboarding::migration::Credentials;
+use quorumail_opaque::async_impl;
 
 use self::client::{Collection, Discovery, Login, Server, path_of};
 use crate::{
@@ -126,7 +126,7 @@ impl DavItems<'_> {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Items for DavItems<'_> {
     fn fetched_at_once(&self) -> usize {
         FETCHED_AT_ONCE

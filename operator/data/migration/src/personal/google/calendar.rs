@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use quorumail_ical::{
     Component, Property, fingerprint,
     time::{self, Form},
 };
 use quorumail_inventory::{Item, Kind};
 use quorumail_message::percent;
+use quorumail_opaque::async_impl;
 use serde_json::Value;
 
 use crate::personal::{
@@ -135,7 +135,7 @@ struct ListedSeries {
     is_generated: bool,
 }
 
-#[async_trait]
+#[async_impl]
 impl Items for Events<'_> {
     async fn list(&self) -> Result<Listing, String> {
         let path = format!("{}/events?maxResults=2500&fields={LISTED_FIELDS}", self.path);

@@ -1,7 +1,7 @@
 //! Google's contacts as vCards. Their labels become categories.
 
-use async_trait::async_trait;
 use quorumail_ical::fingerprint;
+use quorumail_opaque::async_impl;
 use serde_json::Value;
 
 use crate::personal::{
@@ -42,7 +42,7 @@ fn id_of(person: &Value) -> String {
     person.text("resourceName").to_owned()
 }
 
-#[async_trait]
+#[async_impl]
 impl Items for Contacts {
     async fn list(&self) -> Result<Listing, String> {
         let mut pages = self.0.pages(&format!("{CONNECTIONS}metadata,names"), "connections");

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use quorumail_ical::{
     Component, Property,
     time::{self, DAY},
 };
 use quorumail_inventory::{Item, Kind};
 use quorumail_message::percent;
+use quorumail_opaque::async_impl;
 use serde_json::Value;
 
 use super::{FETCHED_SINGLY, id_of, instant, recurrence};
@@ -130,7 +130,7 @@ impl Events<'_> {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Items for Events<'_> {
     async fn list(&self) -> Result<Listing, String> {
         super::list(self.api, &self.path, "subject,start", title).await

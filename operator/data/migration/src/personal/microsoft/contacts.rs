@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use quorumail_ical::time;
 use quorumail_inventory::{Item, Kind};
 use quorumail_message::percent;
+use quorumail_opaque::async_impl;
 use serde_json::Value;
 
 use super::{FETCHED_SINGLY, folders, id_of};
@@ -42,7 +42,7 @@ fn title(contact: &Value) -> String {
     contact.text("displayName").to_owned()
 }
 
-#[async_trait]
+#[async_impl]
 impl Items for Contacts<'_> {
     async fn list(&self) -> Result<Listing, String> {
         let first = super::list(self.api, &self.path, "displayName", title).await?;
