@@ -22,6 +22,7 @@ use std::{
 
 use parking_lot::Mutex;
 use quorumail_message::Address;
+use quorumail_opaque::boxed;
 use quorumail_store::{MailboxId, MailboxRecord};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -337,6 +338,7 @@ impl Authenticator {
     }
 
     /// Outside mail programs, the caller asks for the code and deals with one-time passwords.
+    #[boxed]
     async fn login_to(
         &self,
         service: Service,

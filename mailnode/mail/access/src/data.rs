@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorumail_consensus::GroupId;
+use quorumail_opaque::boxed;
 use quorumail_store::{
     MAILBOX_DATA_LEVEL, MAX_PAGE_RECORDS, MAX_RECORD_KEY_BYTES, MailboxId, MailboxRecord, Op, Query,
     RecordCommit, RecordCondition, RecordPage, RecordQuery, RecordWrite, Refusal, Reply, StoredRecord,
@@ -85,6 +86,7 @@ impl MailboxData {
     ///
     /// Fails with [`MailboxError::NonExistent`] if it puts a key of a folder that does not exist, and with
     /// [`MailboxError::Cannot`] beyond the limits of [`RecordCommit::check`].
+    #[boxed]
     pub async fn commit(
         &self,
         conditions: Vec<RecordCondition>,
@@ -108,6 +110,7 @@ impl MailboxData {
         }
     }
 
+    #[boxed]
     async fn read(&self, query: RecordQuery) -> Result<RecordPage, MailboxError> {
         let query = Query::Records { space: mailbox_data::space(self.mailbox), query };
         let reason = match self.groups.query(self.group, &query, READ_TIMEOUT).await {

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::BoxFuture};
 use quorumail_consensus::{Consensus, GroupId, ProposeError, offload};
 use quorumail_memory::Budget;
+use quorumail_opaque::boxed;
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, COMPRESSION_LEVEL, Command, CommandId, Directory, Founding, Op, Operation,
     PartitionId, Proposal, Query, QueueClass, QueueId, RESTORING_LEVEL, Refusal, Reply, Store, TAGGED_LEVEL,
@@ -172,6 +173,7 @@ impl Groups {
 
     /// What tells this cluster from others that had its name. One that is new is founded by this: nothing is put into the
     /// directory before.
+    #[boxed]
     pub async fn founding(&self, within: Duration) -> Result<Founding, CommandFailure> {
         if let Some(founding) = self.known_founding().await? {
             return Ok(founding);
@@ -202,6 +204,7 @@ impl Groups {
     /// Returns once this node's replica of the directory has everything that was acknowledged before the call. What
     /// is refused because the directory does not know it is looked up again after this: the replica may lag a little
     /// behind a change that its maker already knows to be made.
+    #[boxed]
     pub async fn directory_is_current(&self) -> Result<(), QueryFailure> {
         let asked = self.barrier.asked.fetch_add(1, Ordering::SeqCst);
         let wait = async {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorumail_consensus::GroupId;
+use quorumail_opaque::boxed;
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, Flag, Flags, FolderId, MailboxId, Op, Operation, Query, Refusal, Reply,
     StoreFlags, Uid, UidValidity,
@@ -17,6 +18,7 @@ const REMOVED_AT_ONCE: usize = 1000;
 impl Groups {
     /// Returns how many of the messages existed. They are kept as deleted mail. Refused with [`Refusal::NotFound`] if
     /// the folder's UIDVALIDITY has changed. The caller checks rights; `within` applies to each command.
+    #[boxed]
     pub async fn remove_messages(
         &self,
         (group, mailbox): (GroupId, MailboxId),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorumail_opaque::boxed;
 use quorumail_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -73,6 +74,7 @@ impl Repository {
     ///
     /// # Errors
     /// A damaged fence is an error, never `None`.
+    #[boxed]
     pub async fn fence(&self, cluster_uid: &str) -> Result<Option<Fence>, RepositoryError> {
         let name = object(cluster_uid);
         let sealed = match self.0.objects.get(&name).await {

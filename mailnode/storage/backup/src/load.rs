@@ -9,6 +9,7 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use quorumail_journal::Position;
+use quorumail_opaque::boxed;
 use quorumail_store::{BodyHash, BodyRef, Command, LogCommand, PairKind, StateLoader, Store, Timestamp};
 use tokio::sync::mpsc;
 
@@ -132,6 +133,7 @@ impl Repository {
     }
 
     /// [`Repository::load`], which may also end at the latest state.
+    #[boxed]
     pub async fn load_to(
         &self,
         manifest: &Manifest,

@@ -8,6 +8,7 @@ use std::{
 };
 
 use quorumail_mover::Gap;
+use quorumail_opaque::boxed;
 use quorumail_store::{
     Command, Directory, MailboxId, MailboxRecord, MoveId, MovePair, MoveStep, Op, PartitionId, StoreError,
     Timestamp,
@@ -98,6 +99,7 @@ impl Repository {
     }
 
     /// [`Repository::load_mailboxes`], which may also end at the latest state.
+    #[boxed]
     pub async fn load_mailboxes_to(
         &self,
         manifest: &Manifest,

@@ -24,6 +24,7 @@ use object_store::{
     multipart::{MultipartStore, PartId},
     path::Path,
 };
+use quorumail_opaque::boxed;
 use quorumail_store::Timestamp;
 use tokio::{sync::Mutex, time::Instant};
 
@@ -226,6 +227,7 @@ impl Objects {
     }
 
     /// Writes or replaces an object, in parts if it is large.
+    #[boxed]
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), RepositoryError> {
         match &self.place {
             Place::S3 { bucket, .. } if bytes.len() > PART_BYTES => {
@@ -400,6 +402,7 @@ impl Objects {
     /// The condition is `If-None-Match: *` for S3 and Azure, and `x-goog-if-generation-match: 0` for Google.
     /// Some stores reject a conditional write and some ignore the condition, so this also checks before and reads back
     /// after. On those stores, two writers within the same moment can both succeed.
+    #[boxed]
     pub(crate) async fn put_new(&self, name: &str, bytes: Bytes) -> Result<bool, RepositoryError> {
         if !self.has(name).await? {
             self.retrying("writing", name, || async {
@@ -426,6 +429,7 @@ impl Objects {
         Ok(self.get(name).await? == bytes)
     }
 
+    #[boxed]
     pub(crate) async fn get(&self, name: &str) -> Result<Bytes, RepositoryError> {
         #[cfg(test)]
         self.reads.fetch_add(1, Relaxed);
@@ -440,6 +444,7 @@ impl Objects {
     }
 
     /// Reads a range of an object. The result is shorter if the object ends earlier.
+    #[boxed]
     pub(crate) async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, RepositoryError> {
         self.retrying("reading", name, || async {
             self.pass(usize::try_from(range.end - range.start).unwrap_or(usize::MAX)).await;
@@ -473,6 +478,7 @@ impl Objects {
     }
 
     /// Lists one page of the objects under `prefix` whose names sort after `after`.
+    #[boxed]
     pub(crate) async fn page(&self, prefix: &str, after: Option<&str>) -> Result<Page, RepositoryError> {
         self.listed_pages.fetch_add(1, Relaxed);
         let (most, is_in_order) = match &self.place {
@@ -542,6 +548,7 @@ impl Objects {
         Ok(self.size(name).await?.is_some())
     }
 
+    #[boxed]
     async fn size(&self, name: &str) -> Result<Option<u64>, RepositoryError> {
         #[cfg(test)]
         self.reads.fetch_add(1, Relaxed);

@@ -7,6 +7,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use bytes::Bytes;
+use quorumail_opaque::boxed;
 use quorumail_store::Timestamp;
 use serde::Serialize;
 
@@ -110,6 +111,7 @@ impl Repository {
     }
 
     /// Returns all pins, oldest backup first.
+    #[boxed]
     pub async fn pins(&self) -> Result<Vec<Pin>, RepositoryError> {
         let found = self.0.objects.list_live("backups/").await?;
         Ok(found.iter().filter_map(|listed| Pin::from_object(&listed.name)).collect())
@@ -127,6 +129,7 @@ impl Repository {
     ///
     /// # Errors
     /// [`RepositoryError::Busy`] during a prune. A later call continues.
+    #[boxed]
     pub async fn release_pins(
         &self,
         holder: &str,
@@ -167,6 +170,7 @@ impl Repository {
     }
 
     /// Returns a backup's manifest, or a pin's copy if it is damaged or an older version has deleted it.
+    #[boxed]
     pub async fn base_manifest(&self, backup: &BackupId) -> Result<Manifest, RepositoryError> {
         let mut failure = match self.manifest(backup).await {
             Err(error) if error.is_damage() || matches!(error, RepositoryError::NoBackup(_)) => error,

@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use quorumail_opaque::boxed;
 use quorumail_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -106,6 +107,7 @@ impl Repository {
     ///
     /// # Errors
     /// See [`RepositoryError`]; each says what to do.
+    #[boxed]
     pub async fn create_or_open(config: RepositoryConfig) -> Result<Self, RepositoryError> {
         let objects = Objects::connect(&config.location, &config.limits, true)?;
         let repository = match read_head(&objects).await? {
@@ -120,6 +122,7 @@ impl Repository {
     ///
     /// # Errors
     /// See [`RepositoryError`]; each says what to do.
+    #[boxed]
     pub async fn open(config: RepositoryConfig) -> Result<Self, RepositoryError> {
         let objects = Objects::connect(&config.location, &config.limits, false)?;
         match read_head(&objects).await? {
@@ -364,6 +367,7 @@ impl Repository {
     }
 
     /// Reads a backup's manifest.
+    #[boxed]
     pub async fn manifest(&self, id: &BackupId) -> Result<Manifest, RepositoryError> {
         let name = id.object();
         let sealed = match self.0.objects.get(&name).await {
@@ -412,6 +416,7 @@ impl Repository {
     }
 
     /// The Kubernetes resources of a backup.
+    #[boxed]
     pub async fn resources(&self, manifest: &Manifest) -> Result<Option<Bytes>, RepositoryError> {
         let Some(resources) = &manifest.resources else { return Ok(None) };
         self.read_blob(Kind::Resources, &resources.blob).await.map(Some)

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use jiff::Timestamp;
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     HistoryStatus,
     commit_records_request::Write,
@@ -204,6 +205,7 @@ impl AdminClient {
     }
 
     /// The last result for each copy of the cluster with this UID, by kind of copy.
+    #[boxed]
     pub async fn proofs(&self, cluster: &str) -> Result<Vec<CopyProof>, AdminError> {
         let page =
             self.read_records(SPACE, Query::Scan(Scan { limit: MAX_PROOFS, ..Scan::default() })).await?;

@@ -7,6 +7,7 @@
 use std::{collections::HashMap, net::IpAddr, time::Duration};
 
 use parking_lot::Mutex;
+use quorumail_opaque::boxed;
 use quorumail_store::{MailboxId, Refusal, SecretHash, SecurityChange, Timestamp, Totp};
 
 use super::{Authenticator, Cause, Failure, LogOnDrop, QUEUE_TIMEOUT, Service, refusal};
@@ -155,6 +156,7 @@ impl Authenticator {
     }
 
     /// Checks and uses up a code of a user whose password was right. Writes the attempt to the mail log.
+    #[boxed]
     pub(crate) async fn verify_code(
         &self,
         service: Service,

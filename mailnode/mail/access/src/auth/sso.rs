@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorumail_config::sso::{self, Sso};
 use quorumail_message::Address;
 use quorumail_oidc::{ClaimRules, Error, Identity, Provider, Settings};
+use quorumail_opaque::boxed;
 use quorumail_store::{ACCOUNTS_LEVEL, Operation, Timestamp};
 
 use super::{Authenticator, Cause, Failure, LogOnDrop, Login, QUEUE_TIMEOUT, Service};
@@ -84,6 +85,7 @@ impl Authenticator {
     /// Logs in with a bearer token of the provider. `user`, if the client names one, must be the token's own mailbox.
     ///
     /// A token cannot be guessed and is cheap to verify, so a valid one is accepted at once. Refusals are slowed down.
+    #[boxed]
     pub async fn token_login(
         &self,
         service: Service,
@@ -132,6 +134,7 @@ impl Authenticator {
     }
 
     /// As [`Self::finish_sign_on`], and returns when the provider last checked the user's credentials.
+    #[boxed]
     pub async fn finish_timed_sign_on(
         &self,
         service: Service,

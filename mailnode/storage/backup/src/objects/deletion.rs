@@ -8,6 +8,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt, path::Path};
+use quorumail_opaque::boxed;
 
 use super::{Listed, Objects, Place, in_full};
 use crate::{
@@ -56,6 +57,7 @@ impl Objects {
 
     /// Deletes up to 1,000 objects, some of which may not exist. That takes one request for S3, one per 256 objects for
     /// Azure, and one per object for Google.
+    #[boxed]
     pub(crate) async fn delete_all(&self, names: &[String]) -> Result<(), RepositoryError> {
         let paths: Vec<Path> = names.iter().map(|name| self.path(name)).collect();
         let first = names.first().map(String::as_str).unwrap_or_default();
@@ -101,6 +103,7 @@ impl Objects {
     }
 
     /// Deletes an object, or else overwrites it with a tombstone. Returns whether a tombstone remains.
+    #[boxed]
     pub(crate) async fn discard(&self, name: &str) -> Result<bool, RepositoryError> {
         match self.delete(name).await {
             Err(error @ RepositoryError::Unreachable { .. }) => return Err(error),
@@ -127,6 +130,7 @@ impl Objects {
     }
 
     /// Whether a deleted object remains as a version. Tries it, which needs no right to read the bucket's settings.
+    #[boxed]
     pub(crate) async fn keeps_deleted(&self) -> Result<bool, RepositoryError> {
         if matches!(self.place, Place::Directory(_)) {
             return Ok(false);

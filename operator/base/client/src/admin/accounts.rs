@@ -3,6 +3,7 @@
 use std::{collections::HashMap, net::IpAddr, time::Duration};
 
 use jiff::Timestamp;
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     Account, GetCredentialFingerprintRequest, GetDeclaredHashesRequest, ListAccountsRequest,
     ResetPasswordRequest, ResolveRecipientsRequest, RestoreAccountsRequest, RestoredAccount,
@@ -86,6 +87,7 @@ impl AdminClient {
         self.verify(VerifyLoginRequest { challenge, code, client_ip, ..VerifyLoginRequest::default() }).await
     }
 
+    #[boxed]
     async fn verify(&self, request: VerifyLoginRequest) -> Result<Login, AdminError> {
         let (_, answer) = self
             .any_node(LOGIN_DEADLINE, |node, deadline| {
@@ -119,6 +121,7 @@ impl AdminClient {
 
     /// Replaces a mailbox's password with a new one-time password, revokes its app passwords, ends its sessions and
     /// notifies it. `contact` is the support desk's address.
+    #[boxed]
     pub async fn reset_password(
         &self,
         address: &str,
@@ -165,6 +168,7 @@ impl AdminClient {
     }
 
     /// Last logins and password states: of the named mailboxes, or of all if none is named. Probes' are left out.
+    #[boxed]
     pub async fn accounts(&self, addresses: Vec<String>) -> Result<Vec<Account>, AdminError> {
         let request = ListAccountsRequest { addresses };
         let (_, mut answer) = self

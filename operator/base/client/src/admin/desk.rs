@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     AppendDeskMailRequest, CommitRecordsRequest, DeskMessage, FetchDeskMailRequest, GetNodeActivityRequest,
     ListDeskMailRequest, NodeActivity, ReadRecordsRequest, RecordPage, SubmitDeskMailRequest,
@@ -27,6 +28,7 @@ fn request_id() -> Vec<u8> {
 
 impl AdminClient {
     /// One page of a desk's records.
+    #[boxed]
     pub async fn read_records(&self, desk: &str, query: Query) -> Result<RecordPage, AdminError> {
         let request = &ReadRecordsRequest { desk: desk.to_owned(), query: Some(query) };
         self.desk_store(READ_DEADLINE, |mut node, deadline| async move {
@@ -37,6 +39,7 @@ impl AdminClient {
 
     /// Applies the writes atomically, or returns the key of a condition that does not hold. They are applied once, also
     /// when a node fails and the next one is asked. After [`AdminError::Unreachable`] the result is unknown.
+    #[boxed]
     pub async fn commit_records(
         &self,
         desk: &str,

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use quorumail_opaque::boxed;
 use quorumail_proto::{
     admin::{
         ApplyDirectoryRequest, ApplyDirectoryResponse, ApplyExtendedRequest, DeletedMailbox, ExtendedChange,
@@ -22,6 +23,7 @@ use super::{
 impl AdminClient {
     /// Returns the node that applied the changes, and its response. A node of version 0.3.0 or older gets them without
     /// their additional settings, which the results report.
+    #[boxed]
     pub(super) async fn send_extended(
         &self,
         mut changes: Vec<ExtendedChange>,
@@ -76,6 +78,7 @@ impl AdminClient {
     }
 
     /// The encoded additional settings of a deleted mailbox. A cluster with an older mailnode stores none.
+    #[boxed]
     pub async fn deleted_extension(&self, deleted: &DeletedMailbox) -> Result<Vec<u8>, AdminError> {
         let (address, purge_at) = (deleted.address.clone(), deleted.purge_at);
         let request = message!(GetDeletedExtensionRequest { address, purge_at });
@@ -89,6 +92,7 @@ impl AdminClient {
 
     /// The additional settings of the mailing lists that have any, by address. A cluster with an older mailnode stores
     /// none.
+    #[boxed]
     pub async fn list_extensions(&self) -> Result<BTreeMap<String, ListExtension>, AdminError> {
         let answer = self.any_node(READ_DEADLINE, |node, deadline| {
             let mut node = ExtensionsClient::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER);

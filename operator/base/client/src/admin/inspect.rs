@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     AddressState, GetAddressesRequest, GetAddressesResponse, inspect_client::InspectClient,
 };
@@ -19,6 +20,7 @@ fn inspect(node: &Node) -> InspectClient<Channel> {
 
 impl AdminClient {
     /// The current state of each address, in the order asked. Needs a quorum of the directory.
+    #[boxed]
     pub async fn addresses(&self, addresses: &[String]) -> Result<GetAddressesResponse, AdminError> {
         let mut all = GetAddressesResponse::default();
         for batch in addresses.chunks(ADDRESS_BATCH) {

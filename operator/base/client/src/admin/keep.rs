@@ -1,5 +1,6 @@
 //! Calls for keep periods.
 
+use quorumail_opaque::boxed;
 use quorumail_proto::{
     admin::{
         KeepPeriod, ListKeepPeriodsRequest, SetKeepPeriodRequest, keep_periods_client::KeepPeriodsClient,
@@ -28,6 +29,7 @@ impl AdminClient {
     }
 
     /// Lengthens the period of a mailbox, or shortens the one that it `replaces`. Returns the years in force.
+    #[boxed]
     pub async fn set_keep_period(&self, mailbox: &str, years: u32, replaces: u32) -> Result<u32, AdminError> {
         let request = message!(SetKeepPeriodRequest { mailbox: mailbox.to_owned(), years, replaces });
         let answer = self.any_node(WRITE_DEADLINE, |node, deadline| {

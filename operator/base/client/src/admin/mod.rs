@@ -40,6 +40,7 @@ use std::{
 
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     self, ActOnListRequest, DirectoryChange, DirectoryResult, ExpectAccountsRequest, ExtendedChange,
     GetClusterStatusRequest, GetHeldPostRequest, GetHeldPostResponse, GetListsRequest, GetNodeStatusRequest,
@@ -248,6 +249,7 @@ impl AdminClient {
         Ok(results)
     }
 
+    #[boxed]
     async fn format_level(&self) -> Result<u32, AdminError> {
         let (_, status) = self
             .any(READ_DEADLINE, |mut node, deadline| async move {
@@ -269,6 +271,7 @@ impl AdminClient {
 
     /// Says whether accounts are on their way that the cluster had before it was lost. Mail for them is put off meanwhile, but not by
     /// mailnodes of an older version: they refuse as ever.
+    #[boxed]
     pub async fn expect_accounts(&self, expected: bool) -> Result<(), AdminError> {
         let seconds = if expected { EXPECTED_FOR } else { 0 };
         let told = self
@@ -283,6 +286,7 @@ impl AdminClient {
     }
 
     /// Everything the directory holds.
+    #[boxed]
     pub async fn list_directory(&self) -> Result<Listing, AdminError> {
         let (_, listing) = self
             .any(WRITE_DEADLINE, |mut node, deadline| async move {
@@ -337,6 +341,7 @@ impl AdminClient {
     }
 
     /// Mailing lists: all of them when none is named; with their members when asked for.
+    #[boxed]
     pub async fn lists(
         &self,
         addresses: Vec<String>,
@@ -353,6 +358,7 @@ impl AdminClient {
     }
 
     /// A message to a list that waits for a moderator.
+    #[boxed]
     pub async fn held_post(&self, list: &str, id: &str) -> Result<GetHeldPostResponse, AdminError> {
         let request = GetHeldPostRequest { list: list.to_owned(), id: id.to_owned() };
         let (_, answer) = self
@@ -365,6 +371,7 @@ impl AdminClient {
     }
 
     /// Decides on what waits, or changes members; answers how many were changed.
+    #[boxed]
     pub async fn act_on_list(&self, request: ActOnListRequest) -> Result<u32, AdminError> {
         let (_, answer) = self
             .any(WRITE_DEADLINE, |mut node, deadline| {
@@ -376,6 +383,7 @@ impl AdminClient {
     }
 
     /// Storage used by mailboxes; unknown addresses are left out.
+    #[boxed]
     pub async fn usage(&self, addresses: Vec<String>) -> Result<Vec<admin::Usage>, AdminError> {
         let request = GetUsageRequest { addresses };
         let (_, answer) = self
@@ -388,6 +396,7 @@ impl AdminClient {
     }
 
     /// The whole cluster, as one node sees it.
+    #[boxed]
     pub async fn cluster_status(&self) -> Result<admin::ClusterStatus, AdminError> {
         let (_, answer) = self
             .any(READ_DEADLINE, |mut node, deadline| async move {
@@ -399,6 +408,7 @@ impl AdminClient {
 
     /// The same for a person who waits: nodes are asked side by side, each a moment after the one before, and the first answer counts. A node
     /// that takes longer than moments to answer another is told as one that does not.
+    #[boxed]
     pub async fn cluster_status_soon(&self) -> Result<admin::ClusterStatus, AdminError> {
         let within = u32::try_from(SOON.as_millis()).unwrap_or(u32::MAX);
         let ask = async |node: usize| {
@@ -421,6 +431,7 @@ impl AdminClient {
     }
 
     /// One node, as it sees itself.
+    #[boxed]
     pub async fn node_status(&self, node: usize) -> Result<admin::NodeStatus, AdminError> {
         self.one(node, READ_DEADLINE, |mut node, deadline| async move {
             node.get_node_status(timed(GetNodeStatusRequest {}, deadline)).await
@@ -429,6 +440,7 @@ impl AdminClient {
     }
 
     /// Tells one node what to ship to a continuous archive, and asks how far it is.
+    #[boxed]
     pub async fn archive(
         &self,
         node: usize,
@@ -441,6 +453,7 @@ impl AdminClient {
     }
 
     /// Moves the leaderships of one node away; answers how many it still has.
+    #[boxed]
     pub async fn hand_over(&self, node: usize, timeout: Duration) -> Result<u32, AdminError> {
         let request =
             HandOverRequest { timeout_seconds: u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX) };
@@ -465,6 +478,7 @@ impl AdminClient {
     }
 
     /// A page of the deleted messages of a mailbox that are still kept.
+    #[boxed]
     pub async fn list_deleted(
         &self,
         request: admin::ListDeletedRequest,
@@ -479,6 +493,7 @@ impl AdminClient {
     }
 
     /// Brings deleted messages back; answers how many were still kept.
+    #[boxed]
     pub async fn undelete(&self, request: admin::UndeleteRequest) -> Result<u64, AdminError> {
         let (_, answer) = self
             .any(WRITE_DEADLINE, |mut node, deadline| {
@@ -505,6 +520,7 @@ impl AdminClient {
         Ok(kept.max_by_key(admin::DeletedMailbox::is_kept_indefinitely))
     }
 
+    #[boxed]
     async fn deleted_mailboxes(&self, address: &str) -> Result<Vec<admin::DeletedMailbox>, AdminError> {
         let request = admin::ListDeletedMailboxesRequest { address: address.to_owned() };
         let (_, answer) = self
@@ -517,6 +533,7 @@ impl AdminClient {
     }
 
     /// Queue entries, oldest first.
+    #[boxed]
     pub async fn list_queue(
         &self,
         request: admin::ListQueueRequest,
@@ -531,6 +548,7 @@ impl AdminClient {
     }
 
     /// Acts on queue entries; answers how many were changed.
+    #[boxed]
     pub async fn act_on_queue(&self, request: admin::ActOnQueueRequest) -> Result<u32, AdminError> {
         let (_, answer) = self
             .any(WRITE_DEADLINE, |mut node, deadline| {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     DeleteQuarantinedRequest, GetQuarantinedRequest, ListQuarantinedRequest, ListQuarantinedResponse,
     QuarantinedMessage, QuarantinedPiece, ReleaseQuarantinedRequest, SendDigestsRequest,
@@ -18,6 +19,7 @@ const DIGEST_DEADLINE: Duration = Duration::from_secs(600);
 
 impl AdminClient {
     /// One page of quarantined messages.
+    #[boxed]
     pub async fn list_quarantined(
         &self,
         request: &ListQuarantinedRequest,
@@ -29,6 +31,7 @@ impl AdminClient {
     }
 
     /// A quarantined message with the first `max_bytes` of its body.
+    #[boxed]
     pub async fn get_quarantined(
         &self,
         id: &str,
@@ -52,6 +55,7 @@ impl AdminClient {
     }
 
     /// Moves a quarantined message into its INBOX. `force` is needed for malware and blocked attachments.
+    #[boxed]
     pub async fn release_quarantined(&self, id: &str, force: bool) -> Result<(), AdminError> {
         let request = &ReleaseQuarantinedRequest { id: id.to_owned(), force, request: request_id() };
         let released = self.quarantine(WRITE_DEADLINE, |mut node, deadline| async move {
@@ -61,6 +65,7 @@ impl AdminClient {
     }
 
     /// Deletes up to 1,000 quarantined messages, and returns the ids of those that were held.
+    #[boxed]
     pub async fn delete_quarantined(&self, ids: Vec<String>) -> Result<Vec<String>, AdminError> {
         let request = &DeleteQuarantinedRequest { ids, request: request_id() };
         let response = self.quarantine(WRITE_DEADLINE, |mut node, deadline| async move {

@@ -1,5 +1,6 @@
 //! Calls that rename mailboxes and domains. `renames.proto` documents them.
 
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     ListRenamesRequest, ListRenamesResponse, RenameRequest, renames_client::RenamesClient,
 };
@@ -13,6 +14,7 @@ impl AdminClient {
         "not every mailnode runs this version; `quorumail status` shows which one does not";
 
     /// Renames a mailbox or a domain. May be repeated. The inner error is the reason for a refusal.
+    #[boxed]
     pub async fn rename(&self, from: &str, to: &str) -> Result<Result<(), String>, AdminError> {
         let result = self.any_node(WRITE_DEADLINE, |node, deadline| {
             let mut node = RenamesClient::new(node.channel.clone());
@@ -33,6 +35,7 @@ impl AdminClient {
     }
 
     /// The mailboxes and domains that have had another name. Empty for mailnodes that cannot rename.
+    #[boxed]
     pub async fn renames(&self) -> Result<ListRenamesResponse, AdminError> {
         let result = self.any_node(READ_DEADLINE, |node, deadline| {
             let mut node = RenamesClient::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER);

@@ -1,5 +1,6 @@
 //! Calls for the reports that other mail systems sent about a domain.
 
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     DomainReports, GetDomainReportsRequest, RestoreReportRequest, reports_client::ReportsClient,
 };
@@ -16,6 +17,7 @@ fn reports(node: &Node) -> ReportsClient<Channel> {
 
 impl AdminClient {
     /// The sum of the reports about a domain.
+    #[boxed]
     pub async fn domain_reports(
         &self,
         request: GetDomainReportsRequest,

@@ -3,6 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use futures::future::join_all;
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     GetStandbyStatusRequest, PromoteStandbyRequest, RemoteStatus, RemoteStatusRequest, StandbyStatus,
     remote_bodies_client::RemoteBodiesClient, standby_client::StandbyClient,
@@ -16,6 +17,7 @@ const NODE_DEADLINE: Duration = Duration::from_secs(5);
 
 impl AdminClient {
     /// The standby status of each node, in order.
+    #[boxed]
     pub async fn standby_statuses(&self) -> Vec<Result<StandbyStatus, AdminError>> {
         let call = |channel: Channel| async move {
             StandbyClient::new(channel).get_standby_status(GetStandbyStatusRequest {}).await
@@ -24,6 +26,7 @@ impl AdminClient {
     }
 
     /// Requests the promotion, and returns the status of each node. One success is enough; it may be repeated.
+    #[boxed]
     pub async fn promote_standby(&self, new_uid_validity: bool) -> Vec<Result<StandbyStatus, AdminError>> {
         let call = move |channel: Channel| async move {
             StandbyClient::new(channel).promote_standby(PromoteStandbyRequest { new_uid_validity }).await
@@ -32,6 +35,7 @@ impl AdminClient {
     }
 
     /// The remote bodies of each node, in order.
+    #[boxed]
     pub async fn remote_statuses(&self) -> Vec<Result<RemoteStatus, AdminError>> {
         let call = |channel: Channel| async move {
             RemoteBodiesClient::new(channel).get_remote_status(RemoteStatusRequest {}).await

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     AccountIds, DemoteRequest, DemotionStatus, DkimKey, GetDemotionRequest, GetDkimKeysRequest,
     ListAccountIdsRequest, ListStagedBodiesRequest, takeover_client::TakeoverClient,
@@ -23,6 +24,7 @@ impl AdminClient {
     }
 
     /// Whether the cluster is demoted or fenced.
+    #[boxed]
     pub async fn demotion(&self) -> Result<DemotionStatus, AdminError> {
         let answer = self.any_node(TAKEOVER_DEADLINE, |node, deadline| {
             let mut node = TakeoverClient::new(node.channel.clone());
@@ -32,6 +34,7 @@ impl AdminClient {
     }
 
     /// The keys that a domain signs with. Secret.
+    #[boxed]
     pub async fn dkim_keys(&self, domain: &str) -> Result<Vec<DkimKey>, AdminError> {
         let answer = self.any_node(TAKEOVER_DEADLINE, |node, deadline| {
             let mut node = TakeoverClient::new(node.channel.clone());
@@ -52,6 +55,7 @@ impl AdminClient {
     }
 
     /// The addresses of the live mailboxes and lists, by id.
+    #[boxed]
     pub async fn account_ids(&self) -> Result<AccountIds, AdminError> {
         let answer = self.any_node(TAKEOVER_DEADLINE, |node, deadline| {
             let mut node = TakeoverClient::new(node.channel.clone()).max_decoding_message_size(MAX_ANSWER);

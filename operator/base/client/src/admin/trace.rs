@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorumail_opaque::boxed;
 use quorumail_proto::trace::{SearchRequest, SearchResponse, trace_client::TraceClient};
 use tonic::Code;
 
@@ -18,6 +19,7 @@ impl AdminClient {
     }
 
     /// As [`Self::trace`], with the events as the nodes store them: their text is not escaped.
+    #[boxed]
     pub async fn trace_events(&self, request: SearchRequest) -> Result<SearchResponse, AdminError> {
         let mut failures = Vec::new();
         for node in &self.nodes {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorumail_opaque::boxed;
 use quorumail_proto::{
     admin::{
         BackupRepository, BodyHashes, CheckHistoryRequest, DigestGroupProgress, DigestGroupRequest,
@@ -78,6 +79,7 @@ impl AdminClient {
         self.check_history(message!(CheckHistoryRequest { repository, abandon: uid.to_owned() })).await
     }
 
+    #[boxed]
     async fn check_history(&self, request: CheckHistoryRequest) -> Result<HistoryStatus, AdminError> {
         let deadline =
             if request == CheckHistoryRequest::default() { READ_DEADLINE } else { HISTORY_DEADLINE };
