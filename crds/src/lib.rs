@@ -16,6 +16,7 @@ pub mod backup;
 pub mod backuppolicy;
 mod bucket;
 pub mod condition;
+mod decoders;
 pub mod extension;
 pub mod legacy;
 pub mod mailbackup;
