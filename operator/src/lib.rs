@@ -2,9 +2,11 @@
 //!
 //! The code lives in the crates in the subdirectories of `operator/`. This library only re-exports their items under
 //! the paths they had in 0.1.0, so that existing users keep compiling. New code should import from those crates.
+//! The modules that re-export a controller need the default feature `controllers`.
 
 pub use quorumail_cli as cli;
 pub use quorumail_client::{admin, pki};
+#[cfg(feature = "controllers")]
 pub use quorumail_controller::{
     dns::endpoint as dns_endpoint,
     runtime::{events, http, metrics, status},
@@ -17,6 +19,7 @@ pub use quorumail_report as report;
 pub use quorumail_transfer::{export, migration as moving, probe};
 
 /// Re-exports [`quorumail_controller::accounts`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod accounts {
     pub use quorumail_controller::{accounts::*, runtime::clients};
     pub use quorumail_core::accounts::plan;
@@ -28,6 +31,7 @@ pub mod accounts {
 }
 
 /// Re-exports [`quorumail_controller::backuppolicy::archiving`] with its former type names.
+#[cfg(feature = "controllers")]
 pub mod archiving {
     pub use quorumail_controller::backuppolicy::archiving::{
         ArchiveState as Found, ObservedArchive as Seen, *,
@@ -45,11 +49,13 @@ pub mod backup {
 }
 
 /// Re-exports [`quorumail_controller::backuppolicy`] with its former type names.
+#[cfg(feature = "controllers")]
 pub mod backuppolicy {
     pub use quorumail_controller::backuppolicy::{ObservedPolicy as Seen, *};
 }
 
 /// Re-exports [`quorumail_controller::dns::block_lists`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod block_lists {
     pub use quorumail_controller::{
         dns::block_lists::*,
@@ -64,6 +70,7 @@ pub mod directory {
 }
 
 /// Re-exports [`quorumail_controller::dns::watch`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod dns_watch {
     pub use quorumail_controller::{dns::watch::*, runtime::observations::dns::Lookups};
 }
@@ -74,12 +81,14 @@ pub mod import {
 }
 
 /// Re-exports [`quorumail_controller::runtime::lease`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod lease {
     pub use quorumail_controller::runtime::lease::*;
     pub use quorumail_core::lease::{LEASE_DURATION, lease_name as name};
 }
 
 /// Re-exports [`quorumail_controller::mailbackup`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod mailbackup {
     pub use quorumail_controller::{
         mailbackup::{StatusUpdate as Told, *},
@@ -88,6 +97,7 @@ pub mod mailbackup {
 }
 
 /// Re-exports [`quorumail_controller::mailcluster`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod mailcluster {
     pub use quorumail_controller::{
         mailcluster::{anti_affinity as apart, *},
@@ -126,6 +136,7 @@ pub mod mailcluster {
 }
 
 /// Re-exports [`quorumail_controller::mailrestore`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod mailrestore {
     pub use quorumail_controller::{
         mailrestore::{StatusUpdate as Told, *},
@@ -134,6 +145,7 @@ pub mod mailrestore {
 }
 
 /// Re-exports [`quorumail_controller::probes`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod probing {
     pub use quorumail_controller::{
         probes::{PROBE_INTERVAL as EVERY, *},
@@ -153,27 +165,32 @@ pub mod probing {
 }
 
 /// Re-exports [`quorumail_controller::backuppolicy::rehearsal`] with its former type names.
+#[cfg(feature = "controllers")]
 pub mod rehearsal {
     pub use quorumail_controller::backuppolicy::rehearsal::{ObservedRehearsals as Seen, *};
 }
 
 /// Re-exports [`quorumail_controller::resource_metrics`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod resource_metrics {
     pub use quorumail_controller::{resource_metrics::*, runtime::metrics::resources::ResourceMetrics};
 }
 
 /// Re-exports [`quorumail_controller::backuppolicy::retention`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod retention {
     pub use quorumail_controller::backuppolicy::retention::{ObservedRetention as Seen, *};
     pub use quorumail_restore::retention::grace;
 }
 
 /// Re-exports [`quorumail_controller::runtime::run_state`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod run {
     pub use quorumail_controller::runtime::run_state::{StatusUpdate as Told, *};
 }
 
 /// Re-exports [`quorumail_controller::runs`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod runs {
     pub use quorumail_controller::{runs::*, runtime::metrics::backups as metrics};
 
@@ -194,18 +211,21 @@ pub mod runs {
 }
 
 /// Re-exports [`quorumail_controller::runtime::settings`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod settings {
     pub use quorumail_controller::runtime::settings::*;
     pub use quorumail_core::names::FIELD_MANAGER;
 }
 
 /// Re-exports [`quorumail_controller::runtime::stores`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod stores {
     pub use quorumail_controller::runtime::stores::*;
     pub use quorumail_core::names::{Key, key};
 }
 
 /// Re-exports [`quorumail_controller::dns::mta_sts`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod sts {
     pub use quorumail_controller::{dns::mta_sts::*, runtime::observations::dns::connector};
 }
@@ -217,11 +237,13 @@ pub mod tenancy {
 }
 
 /// Re-exports [`quorumail_controller::runtime::unreadable`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod unreadable {
     pub use quorumail_controller::runtime::unreadable::{DecodeFilter as Sieve, *};
 }
 
 /// Re-exports [`quorumail_controller::backuppolicy::volume`] and the items that moved out of it.
+#[cfg(feature = "controllers")]
 pub mod volume {
     pub use quorumail_controller::backuppolicy::volume::*;
     pub use quorumail_core::names::{VOLUME_APP as APP, VOLUME_PORT as PORT};
