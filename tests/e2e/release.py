@@ -1,7 +1,7 @@
 """The released versions, and their programs, which are built once from their commits and cached.
 
-Run this file to build all of them, or with --last only the last. A test that needs the programs is marked `long`, or
-runs on Kubernetes without `core`.
+Run this file to build all of them, or with --last only the last with a lower format level, which the Kubernetes tests
+use. A test that needs the programs is marked `long`, or runs on Kubernetes without `core`.
 """
 
 import fcntl
@@ -72,6 +72,8 @@ VERSIONS = tomllib.loads((ROOT / "releases.toml").read_text())
 # Oldest first.
 RELEASES = [Release(version, **fields) for version, fields in VERSIONS.items() if "commit" in fields]
 CURRENT_LEVEL = max(fields["level"] for fields in VERSIONS.values())
+# The last release from which an upgrade raises the format level. Later ones have today's level.
+LAST_WITH_LOWER_LEVEL = [release for release in RELEASES if release.level < CURRENT_LEVEL][-1]
 
 
 def extract(commit: str, scratch: Path) -> None:
@@ -98,5 +100,5 @@ def build(commit: str, scratch: Path) -> None:
 
 
 if __name__ == "__main__":
-    for each in RELEASES[-1:] if "--last" in sys.argv else RELEASES:
+    for each in [LAST_WITH_LOWER_LEVEL] if "--last" in sys.argv else RELEASES:
         print(each.programs())

@@ -8,13 +8,12 @@ import yaml
 
 import kubernetes
 import mail
-from release import CURRENT_LEVEL, RELEASES
+from release import CURRENT_LEVEL, LAST_WITH_LOWER_LEVEL
 from sites import seconds
 from upgrade import BEFORE, CAROL, DECLARED, image_of, released_image, sending
 
 HELD = "keep-rollback"
-# The last release with a lower format level.
-RELEASE = [release for release in RELEASES if release.level < CURRENT_LEVEL][-1]
+RELEASE = LAST_WITH_LOWER_LEVEL
 
 
 @pytest.fixture(scope="module")

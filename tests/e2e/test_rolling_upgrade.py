@@ -15,7 +15,7 @@ import pytest
 
 import mail
 from dev import BIN, Dev, people
-from release import CURRENT_LEVEL, RELEASES
+from release import CURRENT_LEVEL, LAST_WITH_LOWER_LEVEL, RELEASES
 from repository import Directory
 from sites import seconds
 
@@ -213,7 +213,7 @@ def wait_until_archived(place):
 
 @pytest.mark.long
 def test_with_keep_rollback_a_finished_upgrade_is_rolled_back_under_load(tmp_path):
-    release = [release for release in RELEASES if release.level < CURRENT_LEVEL][-1]
+    release = LAST_WITH_LOWER_LEVEL
     old, names = release.programs(), list(USERS)
     rollout, place = Rollout(tmp_path / "programs", old), Directory(tmp_path / "backups")
     files = {"people.yaml": people(names), "cluster.yaml": mail_cluster(update={"keepRollback": "1h"})}
