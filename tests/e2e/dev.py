@@ -16,7 +16,7 @@ BIN = Path(os.environ.get("QUORUMAIL_BIN", ROOT / "target" / "debug")).resolve()
 PORTS = [2525, 2587, 2465, 2143, 2993, 2995, 4190, 8080, 8081, 8090, 8443, 9443, 9444]
 
 
-# By port: abstract sockets that reserve it against parallel test processes, also while its node is down.
+# By port: UDP sockets that reserve it against parallel test processes, also while its node is down.
 RESERVED = {}
 # Browsers and fetch() refuse to connect to these. https://fetch.spec.whatwg.org/#port-blocking
 BLOCKED = {1719, 1720, 1723, 2049, 3659, 4045, 4190, 5060, 5061, 6000, 6566, *range(6665, 6670), 6679, 6697, 10080}
@@ -26,6 +26,16 @@ USED = []
 DKIM_KEYS = {}
 
 
+def listeners(nodes, offset):
+    """The addresses of all nodes, as in operator/control/dev/src/layout.rs. On macOS, they share 127.0.0.1."""
+    try:
+        with socket.socket() as probe:
+            probe.bind((f"127.0.0.{nodes}", 0))
+    except OSError:
+        return [("127.0.0.1", port + offset + 10_000 * node) for node in range(nodes) for port in PORTS]
+    return [(f"127.0.0.{node + 1}", port + offset) for node in range(nodes) for port in PORTS]
+
+
 def free_offset(nodes=5):
     """An offset at which no port of any node is taken, so that runs can stand side by side."""
     # Ports above 22100 are for the tests of the server crate, which run at the same time and reserve none.
@@ -33,16 +43,19 @@ def free_offset(nodes=5):
     for offset in USED + list(range(start, 12600, 100)) + list(range(1000, start, 100)):
         if BLOCKED & {port + offset for port in PORTS}:
             continue
+        addresses, locks = listeners(nodes, offset), {}
         try:
-            for node in range(nodes):
-                for port in PORTS:
-                    with socket.socket() as probe:
-                        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                        probe.bind((f"127.0.0.{node + 1}", port + offset))
-            locks = {port + offset: socket.socket(socket.AF_UNIX) for port in PORTS if port + offset not in RESERVED}
-            for port, lock in locks.items():
-                lock.bind(f"\0quorumail-test-port-{port}")
+            # Reserved first, because on macOS a probe keeps a port's owner from binding it.
+            for port in sorted({port for _, port in addresses} - RESERVED.keys()):
+                locks[port] = socket.socket(type=socket.SOCK_DGRAM)
+                locks[port].bind(("127.0.0.1", port))
+            for address in addresses:
+                with socket.socket() as probe:
+                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                    probe.bind(address)
         except OSError:
+            for lock in locks.values():
+                lock.close()
             continue
         RESERVED.update(locks)
         if offset not in USED:
@@ -100,6 +113,7 @@ class Dev:
             elif text.startswith("{"):
                 fact = json.loads(text)
                 self.nodes[fact["node"]] = fact
+        self.process.stdout.close()
 
     def wait_ready(self, within=90):
         end = time.monotonic() + within
