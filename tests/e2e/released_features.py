@@ -150,12 +150,14 @@ def fill_desk(dev: Dev) -> None:
     eventually(lambda: ask(dev, "approval", "list")["requests"])
 
 
-def fill(dev: Dev) -> Json:
-    """Writes the records, and returns what clients keep: credentials, cookies and ids."""
+def fill(dev: Dev, **desk: Any) -> Json:
+    """Writes the records, and returns what clients keep: credentials, cookies and ids.
+
+    `desk` has further fields of the SupportDesk."""
     fill_mail(dev)
     fill_moved(dev)
     kept = fill_jmap(dev) | fill_account(dev)
-    dev.write("features.yaml", accounts(approvers={"lists": [HUGO]}))
+    dev.write("features.yaml", accounts(approvers={"lists": [HUGO]}, **desk))
     eventually(lambda: rcpt(dev, STRANGER, GONE) == 550)
     fill_desk(dev)
     return kept
@@ -194,6 +196,7 @@ def backed_up(dev: Dev) -> Json:
     commands = [f"mailbox shares {FRED}", f"list members {NEWS}", "domain reports third.example",
                 "ticket show 1", "ticket show 2", "approval list --all", "audit --action ticket"]
     unused = ask(dev, "mailbox", "unused", "--for", "1s")["mailboxes"]
+    quarantine = sorted(ask(dev, "quarantine", "list"), key=lambda held: held["subject"])
     items = "FLAGS INTERNALDATE EMAILID THREADID BODY.PEEK[]"
     return {
         **{command: erin.ok(command) for command in imap},
@@ -204,7 +207,7 @@ def backed_up(dev: Dev) -> Json:
         "settings": client.call("Settings/get")["settings"],
         "contacts": client.call("Contact/suggest", text="hu")["list"],
         # A restore numbers quarantined mail anew, and restarts the period of held posts.
-        "quarantine": [held | {"id": None} for held in ask(dev, "quarantine", "list")],
+        "quarantine": [held | {"id": None} for held in quarantine],
         "held": [held | {"arrivedAt": None} for held in ask(dev, "list", "held", NEWS)],
         "logins": [row for row in unused if row["address"] == GINA],
         "quota": Wire(dev.node(0), "fred").ok("GETQUOTAROOT INBOX"),

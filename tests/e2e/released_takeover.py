@@ -1,6 +1,7 @@
 """The sample `takeover`: a fenced primary, its promoted standby with cold mail, and the repository that they share.
 
 It has what one cluster cannot: the keys of a base, a takeover and a demotion, a pin, a fence and a pending erasure.
+From level 5 on, it also has the proof that the standby wrote for a verification.
 """
 
 import json
@@ -32,7 +33,7 @@ def pending_erasure(place: Repository, backup: str) -> str:
     return json.loads(output)["purgedBefore"]
 
 
-def write(scratch: Path, target: Path) -> Json:
+def write(scratch: Path, target: Path, level: int) -> Json:
     """Fills `target` with `primary`, `standby` and `repository`, and returns what clients saw."""
     (scratch / "s3").mkdir(parents=True)
     (scratch / "s3" / "key").write_text(BACKUP_KEY)
@@ -44,6 +45,8 @@ def write(scratch: Path, target: Path) -> Json:
         primary.deliver("in-archive", size=SIZE)
         standby = sites.standby(coldStorage=COLD)
         standby.catch_up()
+        if level >= 5:
+            assert primary.verify()["standby"]["result"] == "equal" and objects(bucket, "proofs/*")
         ask(primary, "backup", "archive", "stop")
         standby.promote().wait_ready(TIMEOUT)
         primary.deliver("stray")

@@ -1,6 +1,7 @@
 """Today's programs open the data directory and the backup repository that each released version wrote."""
 
 import contextlib
+import json
 import shutil
 import subprocess
 import time
@@ -15,18 +16,20 @@ import mail
 import released_data as sample
 import released_features as features
 import released_level4 as level4
+import released_level5 as level5
 import released_takeover as takeover
 from console import DESK, documents
 from dev import BIN, Dev, libfaketime, people
 from imap_wire import metric
 from issuer import Issuer
-from release import CURRENT_LEVEL, RELEASES
+from release import CURRENT_LEVEL, LAST_WITH_LOWER_LEVEL, RELEASES
 from released_data import PASSWORD, ask
 from test_domain_auth import Dns, verify_all
 from test_remote import sink
 
 each_release = pytest.mark.parametrize("release", RELEASES, ids=str)
 from_level_4 = pytest.mark.parametrize("release", [release for release in RELEASES if release.level >= 4], ids=str)
+from_level_5 = pytest.mark.parametrize("release", [release for release in RELEASES if release.level >= 5], ids=str)
 
 
 @pytest.fixture
@@ -96,7 +99,9 @@ def empty(tmp_path, relay, release, clock_offset, issuer):
         files["cluster.yaml"] = documents([sample.cluster(release, relay[1], sso=issuer.spec()), issuer.secret()])
     if release.level >= 3:
         # The CLI finds a desk through the state directory of `quorumail dev`.
-        files["desk.yaml"] = f"{people(['support'])}---\n{sample.resource('SupportDesk', 'support', address=DESK)}"
+        staff = [{"address": features.ERIN, "role": "Admin"}]
+        desk = sample.resource("SupportDesk", "support", address=DESK, staff=staff, **level5.INVESTIGATORS)
+        files["desk.yaml"] = f"{people(['support', 'erin'])}---\n{desk}"
     with contextlib.closing(Dns({})) as dns:
         with Dev(tmp_path / "dev", files, nodes=None, extra=["--dns-server", dns.address]) as dev:
             pass
@@ -119,10 +124,10 @@ def install_sample(release, dev):
     return adopt_data(node)
 
 
-def install_site(release, dev, name):
-    """Installs a cluster of the sample `takeover`, and returns the repository that it has mounted."""
-    node, place = dev.directory / "data" / "node-0", sample.repository(dev.directory / "takeover")
-    sample.unpack(release, "takeover", dev.directory)
+def install_site(release, dev, name, part="takeover"):
+    """Installs a cluster of the sample `takeover` or `fork`, and returns the repository that it has mounted."""
+    node, place = dev.directory / "data" / "node-0", sample.repository(dev.directory / part)
+    sample.unpack(release, part, dev.directory)
     (place.directory / name).rename(node / "data")
     adopt_data(node)
     mounted = {"backups": {"keyFile": str(place.key), "directory": str(place.objects)}}
@@ -154,6 +159,15 @@ def check_level_4(dev, expected):
         level4.check_settings(dev)
 
 
+def check_level_5(dev, expected, has_blocks=True):
+    """Call it before `check_accounts_and_queue`."""
+    if "backedUp5" in expected:
+        check_same(level5.backed_up(dev), expected["backedUp5"])
+        if has_blocks:
+            level5.check_block(dev)
+        level5.check_settings(dev, expected["kept"])
+
+
 def check_accounts_and_queue(dev, relayed, expected):
     """Routing, suspension, the queued message and the DKIM keys are those of the sample."""
     sample.check_routing(dev)
@@ -183,7 +197,10 @@ def test_a_data_directory_of_the_release_opens_whole(release, expected, clock_of
             check_same(features.on_disk(empty, expected["kept"]), expected["onDisk"])
         if release.level >= 4:
             check_same(level4.on_disk(empty, expected["kept"]), expected["onDisk4"])
+        if release.level >= 5:
+            level5.check_compression(empty)
         check_level_4(empty, expected)
+        check_level_5(empty, expected)
         check_accounts_and_queue(empty, relay[0], expected)
         if release.level >= 3:
             features.check_settings(empty, expected["kept"], clock_offset)
@@ -217,6 +234,7 @@ def test_a_backup_and_an_archive_of_the_release_restore_whole(
             check_same(features.backed_up(empty), expected["backedUp"])
             features.check_settings(empty, expected["kept"], clock_offset)
         check_level_4(empty, expected)
+        check_level_5(empty, expected, has_blocks=False)
         check_accounts_and_queue(empty, relay[0], expected)
 
 
@@ -233,6 +251,7 @@ def test_a_backup_and_an_archive_of_the_release_recover_whole(release, expected,
             check_same(features.backed_up(empty), expected["backedUp"])
             check_same(ask(empty, "mailbox", "deleted"), expected["onDisk"]["mailbox deleted"])
         check_level_4(empty, expected)
+        check_level_5(empty, expected)
         check_accounts_and_queue(empty, relay[0], expected)
         if release.level >= 3:
             features.check_settings(empty, expected["kept"], clock_offset)
@@ -304,7 +323,49 @@ def test_a_fenced_primary_of_the_release_stays_closed_without_its_repository(rel
         mail.send(empty.node(0)["smtp"], mail.message("x@elsewhere.example", "alice@example.org", "refused"))
 
 
-@pytest.mark.parametrize("release", [release for release in RELEASES if release.level < CURRENT_LEVEL][-1:], ids=str)
+@from_level_5
+def test_a_forked_cluster_of_the_release_continues_its_history_and_salvages_the_abandoned_one(release, expected, empty):
+    place, expected = install_site(release, empty, "forked", "fork"), expected["fork"]
+    with mailnode(empty):
+        wait_for_current_level(empty)
+        assert takeover.inbox(empty) == expected["inbox"]
+        check_same(empty.status()["verification"], expected["verification"])
+        assert "fork" not in place.backup(empty)
+        assert {copy["result"] for copy in place.run("verify", "--full", dev=empty)["copies"]} == {"equal"}
+        # Only the lineage says where the histories parted. Without an archive, a salvage may be limited to mail.
+        salvage = json.loads(place.start(["standby", "salvage"], empty).communicate(timeout=120)[0])
+        assert all(problem.startswith("only mail was salvaged") for problem in salvage["problems"]), salvage
+        with sample.login(empty, "alice") as client:
+            assert sorted(mail.tokens(client).elements()) == ["abandoned", "common", "last", "new"]
+
+
+@from_level_5
+def test_the_tips_of_the_release_reveal_a_volume_that_was_rolled_back(release, expected, empty):
+    place = install_site(release, empty, "behind", "fork")
+    # The last backup would reveal it too, but its tips outlive it.
+    place.run("backup", "delete", max(backup["id"] for backup in place.list()), "--force")
+    with mailnode(empty):
+        wait_for_current_level(empty)
+        assert place.backup(empty)["fork"]["abandoned"] == expected["fork"]["uid"]
+
+
+@from_level_5
+@pytest.mark.long
+def test_the_policies_of_the_release_stay_in_force_without_their_resources(release, clock_offset, place, tmp_path):
+    files = {"all.yaml": documents([people(["alice"]), level5.accounts()]), "cluster.yaml": sample.cluster(release, 1)}
+    with (
+        contextlib.closing(Dns({})) as dns,
+        Dev(tmp_path / "dev", files, nodes=None, extra=["--dns-server", dns.address]) as dev,
+    ):
+        wait_for_current_level(dev)
+        assert place.run("restore", "--all", dev=dev)["problems"] == []
+        # The next round reads the stored policies, and puts their settings into the mailboxes again.
+        dev.write("all.yaml", files["all.yaml"])
+        mail.wait_for(lambda: "MailPolicy records stays in force" in (dev.directory / "dev.log").read_text(), within=90)
+        level5.check_policies(dev)
+
+
+@pytest.mark.parametrize("release", [LAST_WITH_LOWER_LEVEL], ids=str)
 def test_a_limit_keeps_the_level_of_the_release_until_it_is_lifted(release, empty):
     data = install_sample(release, empty)
     limit = data.with_name("format-level.json")

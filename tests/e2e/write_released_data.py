@@ -14,7 +14,9 @@ from typing import Any
 import key_kinds
 import mail
 import released_features as features
+import released_fork as fork
 import released_level4 as level4
+import released_level5 as level5
 import released_takeover as takeover
 from console import documents
 from dev import BIN, Dev, people
@@ -59,12 +61,14 @@ def pack(directory: Path, target: Path) -> None:
         archive.add(directory, arcname=directory.name, filter=anonymous)
 
 
-def restore_lost_cluster(dev: Dev, scratch: Path, dns: Dns) -> None:
+def restore_lost_cluster(dev: Dev, scratch: Path, dns: Dns, level: int) -> None:
     """Only a restore from another cluster writes the records that announce accounts and restore deleted mailboxes."""
-    place, files = repository(scratch / "backups"), {"people.yaml": people(["ida", "leaver"], domain="lost.example")}
+    # From level 5 on, a restore reserves the ids that are higher than all of the new cluster.
+    names = ["ida", *(f"user{number}" for number in range(8 if level >= 5 else 0))]
+    place, files = repository(scratch / "backups"), {"people.yaml": people([*names, "leaver"], domain="lost.example")}
     with Dev(scratch, files, nodes=1, extra=["--dns-server", dns.address]) as lost:
         wait_for_level(lost)
-        lost.write("people.yaml", people(["ida"], domain="lost.example"))
+        lost.write("people.yaml", people(names, domain="lost.example"))
         mail.wait_for(lambda: "leaver@" in str(ask(lost, "mailbox", "deleted")), within=90, every=1, what="a deletion")
         place.backup(lost)
     place.run("restore", "--all", dev=dev)
@@ -79,19 +83,31 @@ def wait_for_level(dev: Dev) -> None:
 
 def generate(release: Release, scratch: Path, dns: Dns, issuer: Issuer) -> None:
     place, facts = repository(scratch / "backups"), {}
-    has_features, has_level4 = release.level >= 3, release.level >= 4
+    has_features, has_level4, has_level5 = (release.level >= level for level in [3, 4, 5])
+    parts = [scratch / "dev" / "data" / "node-0" / "data", place.objects]
+    # These come first, so that nothing is later than the time `written`, to which the tests set the clock.
+    if has_level4:
+        parts.append(scratch / "takeover")
+        facts["takeover"] = takeover.write(scratch / "sites", parts[-1], release.level)
+    if has_level5:
+        parts.append(scratch / "fork")
+        facts["fork"] = fork.write(scratch / "histories", parts[-1])
     sso = {"sso": issuer.spec()} if has_level4 else {}
     # Nothing listens on port 1, so outgoing mail stays in the queue.
     files = {"accounts.yaml": documents([accounts(), issuer.secret()]), "cluster.yaml": cluster(release, 1, **sso)}
     with Dev(scratch / "dev", files, nodes=None, extra=["--dns-server", dns.address]) as dev:
         if has_features:
             wait_for_level(dev)
-            restore_lost_cluster(dev, scratch / "lost", dns)
+            restore_lost_cluster(dev, scratch / "lost", dns, release.level)
             dev.write("features.yaml", features.accounts(*features.doomed()))
             dev.write("cluster.yaml", cluster(release, 1, partitions=3, **sso))
             mail.wait_for(lambda: len(ask(dev, "partition", "list")) == 3, within=120, every=1, what="growth")
             mail.wait_for(lambda: features.rcpt(dev, features.ERIN, features.GONE) == 250, within=120, every=1)
-            facts["kept"] = features.fill(dev) | (level4.fill(dev, issuer) if has_level4 else {})
+            if has_level5:
+                level5.declare(dev)
+            facts["kept"] = features.fill(dev, **level5.INVESTIGATORS if has_level5 else {})
+            facts["kept"] |= level4.fill(dev, issuer) if has_level4 else {}
+            facts["kept"] |= level5.fill(dev) if has_level5 else {}
             time.sleep(SETTLE)
         fill(dev)
         if has_features:
@@ -99,16 +115,16 @@ def generate(release: Release, scratch: Path, dns: Dns, issuer: Issuer) -> None:
         if has_level4:
             level4.fill_queue(dev)
             facts |= {"backedUp4": level4.backed_up(dev), "onDisk4": level4.on_disk(dev, facts["kept"])}
+        if has_level5:
+            level5.fill_queue(dev)
+            level5.check_compression(dev)
+            facts["backedUp5"] = level5.backed_up(dev)
         facts |= back_up(dev, place)
         facts["mailboxes"] = mailboxes(dev)
-        assert len(ask(dev, "queue", "list", "--class", "held")) == 1 + has_level4
+        assert len(ask(dev, "queue", "list", "--class", "held")) == 1 + has_level4 + has_level5
         records = ask(dev, "domain", "dns")
         facts["dkim"] = {row["name"]: row["value"] for row in records if "._domainkey." in row["name"]}
     written, target = int(time.time()), SAMPLES / release.commit
-    parts = [scratch / "dev" / "data" / "node-0" / "data", place.objects]
-    if has_level4:
-        parts.append(scratch / "takeover")
-        facts["takeover"] = takeover.write(scratch / "sites", parts[-1])
     if has_features:
         indexes = [index for part in parts for index in part.rglob("index") if index.is_dir()]
         facts |= {"written": written, "keyKinds": key_kinds.coverage(release.commit, indexes)}
