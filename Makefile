@@ -43,7 +43,7 @@ dev: build ## Three mailnodes on this machine with the sample's mailboxes and a 
 	$(BIN)/quorumail dev --welcome -f manifests/samples/quickstart.yaml
 
 test: ## The crate tests, and the main job with real processes; needs no root and installs nothing
-	@$(NEEDS) rust cc python
+	@$(NEEDS) rust cc python loopback
 	@$(SUITE) test
 
 ci: ci-prerequisites ## What CI runs: `make test`, lint, end-to-end tests, Kubernetes, and short runs of the fault tests

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Names each prerequisite that this machine lacks, with the command that installs it. It installs nothing.
-#   tests/prerequisites.sh [rust] [cc] [python] [clippy] [go] [root]
+#   tests/prerequisites.sh [rust] [cc] [python] [loopback] [clippy] [go] [root]
 set -eu
 root=${0%/*}/..
 status=0
@@ -60,6 +60,14 @@ python() {
       "$(install_command python3 python3 python)"
 }
 
+# Crate tests give each node an address of its own, and macOS has only 127.0.0.1.
+loopback() {
+  # shellcheck disable=SC2016 # The user's shell expands it.
+  [ "$(uname -s)" != Darwin ] || ifconfig lo0 | grep -q 'inet 127.0.0.9 ' ||
+    missing 'The tests need more loopback addresses. Add them until the next restart with:' \
+      'for n in 2 3 4 5 6 7 8 9; do sudo ifconfig lo0 alias 127.0.0.$n; done'
+}
+
 clippy() {
   { cargo clippy --version && cargo fmt --version; } >/dev/null 2>&1 ||
     missing 'Clippy and rustfmt are needed. Install them with:' 'rustup component add clippy rustfmt'
@@ -85,6 +93,7 @@ for prerequisite in "$@"; do
     rust) rust ;;
     cc) c_compiler ;;
     python) python ;;
+    loopback) loopback ;;
     clippy) clippy ;;
     go) golang ;;
     root) debian_root ;;

@@ -39,7 +39,7 @@ crate_tests = python3 tests/suites/crates.py $(UNIT) $(addprefix --kind=,$(1)) -
 
 .PHONY: unit-plain
 unit-plain: ## The crate tests of `make test`; UNIT=NAME selects some
-	@$(NEEDS) rust cc python
+	@$(NEEDS) rust cc python loopback
 	$(call say,Crate tests)
 	$(call crate_tests,plain)
 

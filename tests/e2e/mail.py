@@ -121,7 +121,8 @@ def contents(client, under=None):
         assert client.select(f'"{name}"', readonly=True)[0] == "OK", name
         validity = client.response("UIDVALIDITY")[1][0]
         messages = {}
-        _, data = client.uid("FETCH", "1:*", "(UID FLAGS INTERNALDATE BODY.PEEK[])")
+        status, data = client.uid("FETCH", "1:*", "(UID FLAGS INTERNALDATE BODY.PEEK[])")
+        assert status == "OK", (name, data)
         # The flags may come before or behind the literal; both parts are one line.
         parts = [part for part in data if part]
         for position, part in enumerate(parts):

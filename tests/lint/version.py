@@ -16,7 +16,8 @@ UPGRADE_GUIDE = "docs/how-to/upgrade.md"
 # The files that repeat the version, and a pattern for the text before it.
 COPIES = ["charts/quorumail/Chart.yaml", "manifests/quorumail.yaml", "README.md", "docs/**/*.md"]
 COPY = re.compile(
-    r'(^version: |^appVersion: "|app\.kubernetes\.io/version: "|/quorumail:|image\.tag=|(?<![\w-])quorumail-)\d+\.\d+\.\d+',
+    r'(^version: |^appVersion: "|app\.kubernetes\.io/version: "|/quorumail:|image\.tag=|(?<![\w-])quorumail-)'
+    r'\d+\.\d+\.\d+',
     re.MULTILINE,
 )
 

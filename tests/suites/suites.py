@@ -75,9 +75,10 @@ SUITES = {
 PARTS = ["kubernetes-1", "kubernetes-2", "long", "local"]
 GROUPS = {"ci": ["test", "ci-rest"], "test-all": PARTS}
 LEFT_TO_CI = """\
-Left to `make ci`, which needs root and Go: the crate tests that need an S3 server, a mount or mbsync; the end-to-end
-tests with browsers, filters and other mail software; Kubernetes; the simulation; chaos, model and disaster tests; lint.\
-"""
+Left to `make ci`, which needs root and Go:
+- the crate tests that need an S3 server, a mount or mbsync;
+- the end-to-end tests with browsers, filters and other mail software, and those on Kubernetes;
+- the simulation, the chaos, model and disaster tests, and lint."""
 
 
 @dataclass(frozen=True)
