@@ -14,13 +14,24 @@ sys.path.insert(0, str(Path(__file__).parent))
 import kubernetes  # noqa: E402
 import upgrade  # noqa: E402
 from prometheus import Prometheus, service_monitors, without_waits  # noqa: E402
+from shared_cluster import SharedCluster  # noqa: E402
 from sites import Sites  # noqa: E402
 
 SCRATCH_PREFIX = "quorumail-e2e-"
+SHARED_FOLDER = "shared-cluster"
 
 
+def shared_files_last(items):
+    """A shared cluster then never idles beside other files, and these short files even out the end of the workers."""
+    shared = {item.path for item in items if "shared_cluster" in item.fixturenames}
+    # Among them, those with a browser take longest.
+    items.sort(key=lambda item: (item.path in shared, item.path in shared and "webmail" not in item.path.name))
+
+
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
     """QUORUMAIL_E2E=kubernetes takes the tests that need a Kubernetes, QUORUMAIL_E2E=dev the others; all, if it is not set."""
+    shared_files_last(items)
     part = os.environ.get("QUORUMAIL_E2E")
     if part is None:
         return
@@ -70,11 +81,19 @@ def sites(tmp_path):
         yield started
 
 
+@pytest.fixture(scope="session")
+def shared_cluster(request, tmp_path_factory):
+    """The `quorumail dev` that a test file joins with a domain of its own."""
+    shared = SharedCluster(tmp_path_factory.getbasetemp() / SHARED_FOLDER, lambda: request.session.testsfailed)
+    yield shared
+    shared.stop()
+
+
 @pytest.fixture(scope="module", autouse=True)
 def remove_files_of_a_passed_module(request, tmp_path_factory):
     """The clusters of a whole run would take up some 20 GB."""
     base, failures = tmp_path_factory.getbasetemp(), request.session.testsfailed
-    before = set(base.iterdir())
+    before = {*base.iterdir(), base / SHARED_FOLDER}
 
     def remove():
         if request.session.testsfailed == failures and not request.config.keeps_files:
@@ -97,5 +116,5 @@ def pytest_configure(config):
     # they would lose it whenever another pytest starts, because that resets the mode of the shared parent.
     config.option.basetemp = config.option.basetemp or tempfile.mkdtemp(prefix=SCRATCH_PREFIX)
     config.keeps_files = SCRATCH_PREFIX not in config.option.basetemp
-    config.addinivalue_line("markers", "core: a Kubernetes test that `make test` runs; the others run in `make test-all`")
+    config.addinivalue_line("markers", "core: a Kubernetes test that `make ci` runs; the others run in `make test-all`")
     config.addinivalue_line("markers", "long: a long variant of a test without Kubernetes; only `make test-all` runs it")
