@@ -11,11 +11,11 @@ from test_remote import free_port
 
 
 class Dovecot:
-    """IMAP for `names`@example.org, and LMTP where asked for; every message is synced before it is acknowledged. With `certificate`
+    """IMAP for `names`@`domain`, and LMTP where asked for; every message is synced before it is acknowledged. With `certificate`
     (its file and that of its key) TLS as well, by STARTTLS on `imap` and from the start on `imaps`.
     With LMTP, as in the benchmarks, it stores mail in its faster sdbox format."""
 
-    def __init__(self, directory, names, password, separator="/", prefix="", lmtp=False, certificate=None):
+    def __init__(self, directory, names, password, separator="/", prefix="", lmtp=False, certificate=None, domain="example.org"):
         self.base, self.password = Path(directory), password
         self.imap, self.imaps, self.lmtp = free_port(), free_port(), free_port()
         for folder in ["run", "state", "mail"]:
@@ -27,7 +27,7 @@ class Dovecot:
         os.chown(self.base / "mail", user.pw_uid, user.pw_gid)
         users = self.base / "users"
         word = crypt.crypt(password, crypt.METHOD_SHA512)
-        users.write_text("".join(f"{n}@example.org:{{CRYPT}}{word}:{user.pw_uid}:{user.pw_gid}::{self.base}/mail/{n}::\n" for n in names))
+        users.write_text("".join(f"{n}@{domain}:{{CRYPT}}{word}:{user.pw_uid}:{user.pw_gid}::{self.base}/mail/{n}::\n" for n in names))
         users.chmod(0o644)
         self.config = self.base / "dovecot.conf"
         tls = "ssl = no\n" if certificate is None else f"ssl = yes\nssl_cert = <{certificate[0]}\nssl_key = <{certificate[1]}\n"

@@ -11,13 +11,17 @@ from pathlib import Path
 import pytest
 
 import mail
-from dev import Dev, people
-from test_import import ALICE, BOB, CAROL, NAMES, PASSWORD, command, here, imported
+from dev import people
+from shared_cluster import Guest
+from test_import import PASSWORD, command, here, imported
+
+DOMAIN, NAMES = "files.example", ["alice", "bob", "carol"]
+ALICE, BOB, CAROL = (f"{name}@{DOMAIN}" for name in NAMES)
 
 
 @pytest.fixture(scope="module")
-def dev(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("files"), {"people.yaml": people(NAMES[:3])}, nodes=1) as running:
+def dev(shared_cluster):
+    with shared_cluster.join(DOMAIN, {"people.yaml": people(NAMES, DOMAIN)}) as running:
         yield running
 
 
@@ -44,7 +48,7 @@ def doveadm(home: Path, settings: list[str], *words: str, stdin: bytes = b"") ->
     )
 
 
-def bodies(dev: Dev, address: str) -> dict[str, list[bytes]]:
+def bodies(dev: Guest, address: str) -> dict[str, list[bytes]]:
     return {name: [body.replace(b"\r\n", b"\n") for *_, body in held] for name, held in here(dev, address).items()}
 
 

@@ -7,12 +7,14 @@ import time
 import pytest
 
 import mail
+from console import eventually
 from dev import people
 from provider_imap import PLACEHOLDER, Provider, body
-from test_import import ALICE, BOB, CAROL, DAVE, NAMES, PASSWORD, command, here, imported, refused
-from test_import_sync import cluster
+from test_import import PASSWORD, command, here, imported, refused
 from test_password_reset import cli
 
+DOMAIN, NAMES = "providers.example", ["alice", "bob", "carol", "dave"]
+ALICE, BOB, CAROL, DAVE = (f"{name}@{DOMAIN}" for name in NAMES)
 MESSAGES = {
     "new": ["\\Inbox", "\\Important"],
     "filed": ["Big projects"],
@@ -25,9 +27,10 @@ WAYS = {"import": [], "sync": ["--sync"]}
 
 
 @pytest.fixture(scope="module")
-def dev(tmp_path_factory):
-    names = [*NAMES[:4], *(f"{case}-{way}" for case in ["exchange", "damaged", "takeout"] for way in WAYS)]
-    with cluster(tmp_path_factory.mktemp("providers"), {"people.yaml": people(names)}) as dev:
+def dev(shared_cluster):
+    names = [*NAMES, *(f"{case}-{way}" for case in ["exchange", "damaged", "takeout"] for way in WAYS)]
+    with shared_cluster.join(DOMAIN, {"people.yaml": people(names, DOMAIN)}) as dev:
+        eventually(lambda: dev.status()["formatLevel"] >= 4)
         yield dev
 
 
@@ -98,7 +101,7 @@ def counts(dev, address):
 
 @pytest.mark.parametrize("way", WAYS)
 def test_exchanges_placeholders_are_losses_until_retried_and_its_calendar_is_no_mail(dev, provider, source, way):
-    address, not_mail = f"exchange-{way}@example.org", {"Kalender", "Kalender/Geburtstage", "Kontakte", "Aufgaben"}
+    address, not_mail = f"exchange-{way}@{DOMAIN}", {"Kalender", "Kalender/Geburtstage", "Kontakte", "Aufgaben"}
     provider.messages = {"good": ["\\Inbox"], "broken": ["\\Inbox"], "event": ["Kalender"], "minutes": ["Agenda"]}
     provider.be_exchange("Agenda", *not_mail)
     provider.served["broken"] = PLACEHOLDER
@@ -113,7 +116,7 @@ def test_exchanges_placeholders_are_losses_until_retried_and_its_calendar_is_no_
 
 @pytest.mark.parametrize("way", WAYS)
 def test_omitted_and_truncated_messages_are_losses_and_delete_nothing(dev, provider, source, way):
-    address = f"damaged-{way}@example.org"
+    address = f"damaged-{way}@{DOMAIN}"
     provider.messages = {name: ["\\Inbox"] for name in ["good", "cut", "omitted"]}
     provider.be_exchange()
     provider.greeting = "ready"
@@ -130,7 +133,7 @@ def test_omitted_and_truncated_messages_are_losses_and_delete_nothing(dev, provi
 
 @pytest.mark.parametrize("first", WAYS)
 def test_takeout_and_passes_store_each_message_once_in_either_order(dev, provider, source, tmp_path, first):
-    address, labels = f"takeout-{first}@example.org", {"new": "Inbox", "filed": "Big projects", "archived": "Archived"}
+    address, labels = f"takeout-{first}@{DOMAIN}", {"new": "Inbox", "filed": "Big projects", "archived": "Archived"}
     provider.messages, provider.stated_size = {name: MESSAGES[name] for name in labels}, 5000
     separator = "From 1@xxx Thu Jan 01 00:00:00 +0000 2026\r\nX-GM-THRID: 1\r\n"
     mbox = "".join(f"{separator}X-Gmail-Labels: {label}\r\n{body(name)}\r\n" for name, label in labels.items())
@@ -150,10 +153,10 @@ def test_a_dry_run_notices_gmails_folder_size_limit(dev, provider, source):
 
 def test_a_list_of_users_becomes_mailboxes(dev, tmp_path):
     users = tmp_path / "users.csv"
-    users.write_text("Email,Name,Aliases,Password\nj.o@example.org,No,jo@example.org,hunter2\nj-o@example.org,\"A: #\"")
+    users.write_text(f'Email,Name,Aliases,Password\nj.o@{DOMAIN},No,jo@{DOMAIN},hunter2\nj-o@{DOMAIN},"A: #"')
     done = cli(dev, "mailbox", "from-csv", users)
     assert done.returncode == 0 and "hunter2" not in done.stdout + done.stderr, done
     dev.write("users.yaml", done.stdout)
-    for address in ["j.o@example.org", "j-o@example.org", "jo@example.org"]:
+    for address in [f"j.o@{DOMAIN}", f"j-o@{DOMAIN}", f"jo@{DOMAIN}"]:
         message = mail.message("a@elsewhere.test", address, "Welcome")
         mail.wait_for(lambda message=message: mail.send(dev.node(0)["smtp"], message) is None, what=address)

@@ -9,10 +9,11 @@ import unicodedata
 import pytest
 
 import mail
-from dev import Dev, people
+from dev import people
 from dovecot import Dovecot
 
-ALICE, PASSWORD = "alice@example.org", "a password"
+DOMAIN = "search.example"
+ALICE, PASSWORD = f"alice@{DOMAIN}", "a password"
 SEED = 33
 # No ß or final sigma: Dovecot does not fold them fully.
 WORDS = "invoice voice meeting re-send 2024/05 Müller MÜLLERIN café Привет ДОГОВОР καλημέρα 会议记录 x42 the of".split()
@@ -21,16 +22,16 @@ FLAGS = [r"\Seen", r"\Flagged", r"\Answered", r"\Draft", "$Work"]
 
 
 @pytest.fixture(scope="module")
-def ours(tmp_path_factory):
-    resources = {"people.yaml": people(["alice"], password=PASSWORD)}
-    with Dev(tmp_path_factory.mktemp("ours"), resources, nodes=1) as dev:
+def ours(shared_cluster):
+    resources = {"people.yaml": people(["alice"], DOMAIN, PASSWORD)}
+    with shared_cluster.join(DOMAIN, resources) as dev:
         yield mail.login(dev.node(0)["imaps"], ALICE, PASSWORD)
 
 
 @pytest.fixture
 def dovecot(tmp_path_factory):
     # A short path, because Dovecot creates sockets below it.
-    with Dovecot(tmp_path_factory.mktemp("dovecot"), ["alice"], PASSWORD) as server:
+    with Dovecot(tmp_path_factory.mktemp("dovecot"), ["alice"], PASSWORD, domain=DOMAIN) as server:
         with mail.wait_for(lambda: server.login(ALICE)) as client:
             yield client
 

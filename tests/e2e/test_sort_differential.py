@@ -9,10 +9,11 @@ import random
 import pytest
 
 import mail
-from dev import Dev, people
+from dev import people
 from dovecot import Dovecot
 
-USER, PASSWORD = "alice@example.org", "a password"
+DOMAIN = "sort.example"
+USER, PASSWORD = f"alice@{DOMAIN}", "a password"
 START = datetime.datetime(2026, 3, 1, tzinfo=datetime.UTC)
 TOPICS = ["Budget", "budget", "Übersicht", "école", "Zebra crossing", "Отчёт", "会議", "10 ideas", "_draft", ""]
 MARKS = ["{}", "Re: {}", "RE: Re[2]: {}", "Fwd: {}", "[staff] {}", "Re: [staff]  {}", "{} (fwd)", "[Fwd: {}]"]
@@ -56,10 +57,10 @@ def corpus(seed, count=150):
 
 
 @pytest.fixture(scope="module")
-def servers(tmp_path_factory):
+def servers(shared_cluster, tmp_path_factory):
     directory = tmp_path_factory.mktemp("sort")
-    with Dev(directory / "dev", {"people.yaml": people(["alice"])}, nodes=1) as dev, \
-            Dovecot(directory / "dovecot", ["alice"], PASSWORD) as dovecot, \
+    with shared_cluster.join(DOMAIN, {"people.yaml": people(["alice"], DOMAIN)}) as dev, \
+            Dovecot(directory / "dovecot", ["alice"], PASSWORD, domain=DOMAIN) as dovecot, \
             mail.login(dev.node(0)["imaps"], USER, PASSWORD) as ours, dovecot.login(USER) as theirs:
         yield ours, theirs
 
