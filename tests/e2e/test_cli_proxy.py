@@ -14,9 +14,10 @@ import threading
 import pytest
 
 import mail
-from dev import BIN, Dev, people
+from dev import BIN, people
 
 # Connections to it stay on this machine, but unlike 127.0.0.1 it is not exempt from the proxy.
+DOMAIN = "proxy.example"
 API_HOST = "0.0.0.0"
 WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
@@ -105,8 +106,8 @@ def serve(handler, target, tls=None):
 
 
 @pytest.fixture(scope="module")
-def api(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("dev"), {"people.yaml": people(["alice"])}, nodes=1) as dev:
+def api(shared_cluster):
+    with shared_cluster.join(DOMAIN, {"people.yaml": people(["alice"], DOMAIN)}) as dev:
         pki = dev.directory / "data" / "pki"
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(pki / "public/tls.crt", pki / "public/tls.key")
@@ -145,14 +146,14 @@ def list_mailboxes(api, directory, variables, host=API_HOST, **cluster):
 ])
 def test_the_environment_chooses_the_proxy(api, proxy, tmp_path, variables, host, is_proxied):
     done = list_mailboxes(api, tmp_path, {name: value.format(proxy.host) for name, value in variables.items()}, host)
-    assert "alice@example.org" in done.stdout, done.stderr
+    assert f"alice@{DOMAIN}" in done.stdout, done.stderr
     assert bool(proxy.requests) == is_proxied
 
 
 def test_the_kubeconfigs_proxy_wins_and_carries_port_forwarding(api, proxy, tmp_path):
     api.requests.clear()
     done = list_mailboxes(api, tmp_path, {"NO_PROXY": "*"}, **{"proxy-url": f"http://user:secret@{proxy.host}"})
-    assert "alice@example.org" in done.stdout, done.stderr
+    assert f"alice@{DOMAIN}" in done.stdout, done.stderr
     assert set(proxy.requests) == {(f"{API_HOST}:{api.server_port}", "Basic dXNlcjpzZWNyZXQ=")}
     assert api.requests and all(client in proxy.upstreams for client in api.requests)
 

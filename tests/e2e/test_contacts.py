@@ -3,14 +3,14 @@
 import pytest
 
 import dav
-from console import ALICE, documents, mailbox, manifest, passwords
+from console import documents, mailbox, manifest, passwords
 from dav import card, event
-from dev import Dev
 from test_webmail_calendar import Page
 
+DOMAIN = "contacts.example"
+ALICE = f"alice@{DOMAIN}"
 RESOURCES = [
-    manifest("MailCluster", "mail", {"partitions": 1, "nodes": 1}),
-    manifest("MailDomain", "example-org", {"domain": "example.org"}),
+    manifest("MailDomain", "own", {"domain": DOMAIN}),
     passwords(),
     mailbox(ALICE),
 ]
@@ -23,8 +23,8 @@ CARDS = {
 
 
 @pytest.fixture(scope="module")
-def dev(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("contacts"), {"all.yaml": documents(RESOURCES)}, nodes=1) as dev:
+def dev(shared_cluster):
+    with shared_cluster.join(DOMAIN, {"all.yaml": documents(RESOURCES)}) as dev:
         dev.alice = alice = dav.connect(dev, ALICE)
         for name, lines in CARDS.items():
             alice.put(f"{alice.book}{name}.vcf", card(name, *lines))

@@ -5,30 +5,30 @@ import time
 import pytest
 
 import dav
-from console import documents, eventually, mailbox, manifest
+from console import documents, eventually, mailbox, manifest, passwords
 from dav import at, event, people
-from dev import Dev
 from repository import Directory
 from test_invitations import answer, answers, subjects
-from test_rename import BASE, addresses, apply, cluster, renamed
+from test_rename import addresses, apply, renamed
 from test_scheduling import located, when
 
-ANN, BEN, HALL, SHUT, STAFF = (f"{name}@example.org" for name in "ann ben hall shut staff".split())
+DOMAIN = "seams.example"
+ANN, BEN, HALL, SHUT, STAFF = (f"{name}@{DOMAIN}" for name in "ann ben hall shut staff".split())
 WEEKLY = "RRULE:FREQ=WEEKLY;COUNT=4"
 
 
 @pytest.fixture(scope="module")
-def dev(tmp_path_factory):
+def dev(shared_cluster):
     resources = [
-        cluster(),
-        *BASE,
+        manifest("MailDomain", "own", {"domain": DOMAIN}),
+        passwords(),
         mailbox(ANN),
         mailbox(BEN),
         mailbox(HALL, room=True),
         mailbox(SHUT, room=True, permissions={"send": False}),
         manifest("MailingList", "staff", {"address": STAFF, "members": [{"address": ANN}, {"address": BEN}]}),
     ]
-    with Dev(tmp_path_factory.mktemp("seams"), {"base.yaml": documents(resources)}) as running:
+    with shared_cluster.join(DOMAIN, {"base.yaml": documents(resources)}) as running:
         yield running
 
 
@@ -109,13 +109,13 @@ def test_a_member_of_an_invited_list_stays_invited_without_their_own_entry(users
 @pytest.mark.long
 def test_the_new_holder_of_an_address_gets_none_of_the_leavers_meetings(dev, users):
     ann, ben, _ = users
-    apply(dev, "lea.yaml", mailbox(address := "lea@example.org"))
+    apply(dev, "lea.yaml", mailbox(address := f"lea@{DOMAIN}"))
     path = invite(ann, "salary", address, BEN, day=5)
     invite(dav.connect(dev, address), "project", ANN, BEN, lines=[WEEKLY], day=5, hour=1)
     ben.call("Event/set", **located(ben, "project"), key=when(12, 1)["start"], destroy="this")
     # Meetings are dated to the second.
     time.sleep(2)
-    dev.write("lea.yaml", documents([mailbox("other@example.org")]))
+    dev.write("lea.yaml", documents([mailbox(f"other@{DOMAIN}")]))
     eventually(lambda: address not in addresses(dev))
     answer(ben, "salary", "ACCEPTED")
     eventually(lambda: answers(ann.get(path), BEN) == ["ACCEPTED"])
@@ -135,7 +135,7 @@ def test_the_new_holder_of_an_address_gets_none_of_the_leavers_meetings(dev, use
 @pytest.mark.long
 def test_an_answer_reaches_an_organizer_who_has_released_their_address(dev, users):
     _, ben, _ = users
-    old, new = "maiden@example.org", "married@example.org"
+    old, new = f"maiden@{DOMAIN}", f"married@{DOMAIN}"
     apply(dev, "name.yaml", mailbox(old))
     invite(dav.connect(dev, old), "wedding", BEN, day=6)
     copy = located(ben, "wedding")
@@ -153,7 +153,7 @@ def test_an_answer_reaches_an_organizer_who_has_released_their_address(dev, user
 
 @pytest.mark.long
 def test_an_invitation_that_a_sending_limit_holds_is_shown_as_not_reached(dev):
-    apply(dev, "limit.yaml", mailbox(address := "limited@example.org", sendingLimits={"recipientsPerHour": 1}))
+    apply(dev, "limit.yaml", mailbox(address := f"limited@{DOMAIN}", sendingLimits={"recipientsPerHour": 1}))
     organizer = dav.connect(dev, address)
     invite(organizer, "crowd", ANN, BEN, day=7)
     eventually(lambda: set(not_reached(organizer, "crowd")) == {ANN, BEN} and subjects(organizer, "Not sent yet"))

@@ -9,14 +9,15 @@ import pytest
 
 import mail
 import repository
-from dev import BIN, Dev, people
+from dev import BIN, people
 from test_lists import PASSWORD, resource
 
-ALICE, BOB, CAROL, TEAM = (f"{name}@example.org" for name in ("alice", "bob", "carol", "team"))
+DOMAIN = "sharing.example"
+ALICE, BOB, CAROL, TEAM = (f"{name}@{DOMAIN}" for name in ("alice", "bob", "carol", "team"))
 SHARES = [
     {"selector": {"matchLabels": {"team": "support"}}, "role": "Editor", "sendAs": True},
     {"address": CAROL, "folder": "Archive", "role": "Reader"},
-    {"address": "nobody@example.org", "role": "Reader"},
+    {"address": f"nobody@{DOMAIN}", "role": "Reader"},
 ]
 
 
@@ -40,15 +41,14 @@ def grants(dev, address):
 
 
 @pytest.fixture(scope="module")
-def dev(tmp_path_factory):
+def dev(shared_cluster):
     team = resource("Mailbox", "team", {"address": TEAM, "permissions": {"login": False}, "shares": SHARES})
     resources = {
-        "cluster.yaml": resource("MailCluster", "dev", {"nodes": 1, "partitions": 4}),
-        "people.yaml": people(["alice", "carol"]),
+        "people.yaml": people(["alice", "carol"], DOMAIN),
         "bob.yaml": bob(),
         "team.yaml": team,
     }
-    with Dev(tmp_path_factory.mktemp("sharing"), resources, nodes=1) as dev:
+    with shared_cluster.join(DOMAIN, resources) as dev:
         mail.wait_for(lambda: grants(dev, TEAM), within=60, what="the shares")
         yield dev
 
@@ -77,7 +77,7 @@ def test_a_label_gives_access_to_a_team_mailbox_and_its_removal_ends_it(dev):
     assert listed == [
         (BOB, None, "Editor", "selector", None),
         (CAROL, "Archive", "Reader", "address", None),
-        ("nobody@example.org", None, "Reader", "address", "no such user"),
+        (f"nobody@{DOMAIN}", None, "Reader", "address", "no such user"),
     ]
     assert "shares[2] grants nothing" in (dev.directory / "dev.log").read_text()
 

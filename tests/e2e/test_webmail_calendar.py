@@ -7,15 +7,14 @@ import pytest
 
 import dav
 from composer import PIXEL
-from console import ALICE, BOB, documents, eventually, mailbox, manifest, passwords
+from console import documents, eventually, mailbox, manifest, passwords
 from dav import event, people
-from dev import Dev
 from webmail import Webmail
 
-ROOM = "room@example.org"
+DOMAIN = "calendar.example"
+ALICE, BOB, ROOM = (f"{name}@{DOMAIN}" for name in ("alice", "bob", "room"))
 RESOURCES = [
-    manifest("MailCluster", "mail", {"partitions": 2, "nodes": 1}),
-    manifest("MailDomain", "example-org", {"domain": "example.org"}),
+    manifest("MailDomain", "own", {"domain": DOMAIN}),
     passwords(),
     mailbox(ALICE, displayName="Alice"),
     mailbox(BOB, displayName="Bob"),
@@ -72,8 +71,8 @@ def local(day, time="00:00"):
 
 
 @pytest.fixture(scope="module", params=["quick", pytest.param("thorough", marks=pytest.mark.long)])
-def dev(request, tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("calendar"), {"all.yaml": documents(RESOURCES)}, nodes=1) as dev:
+def dev(request, shared_cluster):
+    with shared_cluster.join(DOMAIN, {"all.yaml": documents(RESOURCES)}) as dev:
         dev.alice, dev.bob = dav.connect(dev, ALICE), dav.connect(dev, BOB)
         # Five and a half hours ahead of UTC all year.
         dev.alice.call("Settings/set", settings={"timeZone": "Asia/Colombo", "undoSendSeconds": 0})

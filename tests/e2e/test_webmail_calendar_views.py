@@ -4,11 +4,19 @@ import pytest
 from selenium.webdriver import ActionChains, Keys
 
 import dav
-from console import ALICE, BOB, documents, eventually
+from console import documents, eventually, mailbox, manifest, passwords
 from dav import calendar, event, people
-from dev import Dev
-from test_webmail_calendar import RESOURCES, Page, local
+from test_webmail_calendar import Page, local
 
+DOMAIN = "views.example"
+ALICE, BOB, ROOM = (f"{name}@{DOMAIN}" for name in ("alice", "bob", "room"))
+RESOURCES = [
+    manifest("MailDomain", "own", {"domain": DOMAIN}),
+    passwords(),
+    mailbox(ALICE, displayName="Alice"),
+    mailbox(BOB, displayName="Bob"),
+    mailbox(ROOM, displayName="Room 1", room=True),
+]
 # The point in the window for a day and an hour. Without an hour, it is in the day's cell.
 POINT = """
 const [date, hour] = arguments;
@@ -54,8 +62,8 @@ def times(client, day):
 
 
 @pytest.fixture(scope="module")
-def dev(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("views"), {"all.yaml": documents(RESOURCES)}, nodes=1) as dev:
+def dev(shared_cluster):
+    with shared_cluster.join(DOMAIN, {"all.yaml": documents(RESOURCES)}) as dev:
         dev.alice, dev.bob = dav.connect(dev, ALICE), dav.connect(dev, BOB)
         dev.alice.call("Settings/set", settings={"timeZone": "UTC"})
         with Grid(f"https://{dev.node(0)['https']}") as dev.page:

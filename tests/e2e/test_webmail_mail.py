@@ -10,16 +10,15 @@ from selenium.webdriver.common.keys import Keys
 import jmap
 import mail
 from composer import received, stored, text_of
-from console import ALICE, BOB, PASSWORD, documents, eventually, mailbox, manifest, passwords
-from dev import Dev
+from console import PASSWORD, documents, eventually, mailbox, manifest, passwords
 from office_samples import INVITATION
 from test_webmail_compose import answer, new_message
 from webmail import Webmail
 
-SALES, TEAM = "sales@example.org", "team@example.org"
+DOMAIN = "webmail.example"
+ALICE, BOB, SALES, TEAM = (f"{name}@{DOMAIN}" for name in ("alice", "bob", "sales", "team"))
 RESOURCES = [
-    manifest("MailCluster", "mail", {"partitions": 1, "nodes": 1}),
-    manifest("MailDomain", "example-org", {"domain": "example.org"}),
+    manifest("MailDomain", "own", {"domain": DOMAIN}),
     passwords(),
     mailbox(ALICE, aliases=[SALES]),
     mailbox(BOB),
@@ -29,8 +28,8 @@ WARNS_ON_LEAVING = 'return !dispatchEvent(new Event("beforeunload", {cancelable:
 
 
 @pytest.fixture(scope="module")
-def dev(tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("mail"), {"all.yaml": documents(RESOURCES)}, nodes=1) as dev:
+def dev(shared_cluster):
+    with shared_cluster.join(DOMAIN, {"all.yaml": documents(RESOURCES)}) as dev:
         eventually(lambda: dev.status()["formatLevel"] >= 4)
         yield dev
 
@@ -171,7 +170,7 @@ def test_the_reader_decides_about_each_receipt(dev, page):
 @pytest.mark.long
 def test_all_files_are_downloaded_and_a_forwarded_invitation_stays_one(dev, page, tmp_path):
     message = mail.message(BOB, ALICE, "Papers", size=1)
-    message.add_alternative(INVITATION, subtype="calendar", params={"method": "REQUEST"})
+    message.add_alternative(INVITATION.replace("example.org", DOMAIN), subtype="calendar", params={"method": "REQUEST"})
     for name, content in [("Büro.bin", b"1"), ("büro.bin", b"2"), ("../up.bin", b"")]:
         message.add_attachment(content, "application", "octet-stream", filename=name)
     from_bob(dev, message)

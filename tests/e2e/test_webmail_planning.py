@@ -7,15 +7,15 @@ import pytest
 
 import dav
 import mail
-from console import ALICE, BOB, PASSWORD, documents, eventually, mailbox, manifest, passwords
+from console import PASSWORD, documents, eventually, mailbox, manifest, passwords
 from dav import at, entry, event, people
-from dev import Dev
 from test_invitations import UNPROVEN, answers, send
 from test_scheduling import located, when
 from test_webmail_calendar import Page, local
 
-CARL, TEAM, LEA, HALL, LOFT = (f"{name}@example.org" for name in "carl team lea hall loft".split())
-GUEST = "nobody@example.org"
+DOMAIN = "planning.example"
+ALICE, BOB, CARL, TEAM, LEA, HALL, LOFT = (f"{name}@{DOMAIN}" for name in "alice bob carl team lea hall loft".split())
+GUEST = f"nobody@{DOMAIN}"
 EDITOR = [{"address": ALICE, "role": "Editor", "sendAs": True}]
 HTML = 'DESCRIPTION:<b>Agenda</b><br><a href="https://meet.example/x">Join</a>'
 
@@ -23,8 +23,7 @@ HTML = 'DESCRIPTION:<b>Agenda</b><br><a href="https://meet.example/x">Join</a>'
 def resources(**lea):
     return documents(
         [
-            manifest("MailCluster", "mail", {"partitions": 2, "nodes": 1}),
-            manifest("MailDomain", "example-org", {"domain": "example.org"}),
+            manifest("MailDomain", "own", {"domain": DOMAIN}),
             passwords(),
             *(mailbox(address, displayName=address.partition("@")[0].title()) for address in (ALICE, BOB, CARL)),
             mailbox(TEAM, shares=EDITOR),
@@ -36,8 +35,8 @@ def resources(**lea):
 
 
 @pytest.fixture(scope="module", params=["quick", pytest.param("thorough", marks=pytest.mark.long)])
-def dev(request, tmp_path_factory):
-    with Dev(tmp_path_factory.mktemp("planning"), {"all.yaml": resources()}, nodes=1) as dev:
+def dev(request, shared_cluster):
+    with shared_cluster.join(DOMAIN, {"all.yaml": resources()}) as dev:
         dev.alice, dev.bob, dev.carl = (dav.connect(dev, address) for address in (ALICE, BOB, CARL))
         dev.alice.call("Settings/set", settings={"timeZone": "UTC"})
         with Page(f"https://{dev.node(0)['https']}") as dev.page:
@@ -244,7 +243,7 @@ def test_a_leavers_meeting_is_taken_over(dev):
     page, alice, lea = dev.page, dev.alice, dav.connect(dev, LEA)
     lea.put(f"{lea.calendar}sales.ics", event("Sales", *people(LEA, BOB), day=77))
     eventually(lambda: dev.bob.copy_of("Sales")[0])
-    (dev.files / "all.yaml").write_text(resources(suspended=True, shares=[{"address": ALICE, "role": "Editor"}]))
+    dev.write("all.yaml", resources(suspended=True, shares=[{"address": ALICE, "role": "Editor"}]))
     shared = f"{alice.calendars}{LEA}~default/"
     eventually(lambda: alice.http("GET", f"{shared}sales.ics").status == 200)
     sales = {"calendarId": alice.id_of(lea.calendar), "name": "sales.ics"}
