@@ -77,9 +77,18 @@ step_dev() {
   inside newcomer tests/welcome.sh
 }
 
+libraries() {
+  find "$system$checkout/target/debug/deps" -name 'libquorumail_*.rlib' "$@" -printf '%f\n' | cut -d- -f1 | sort -u
+}
+
 step_test() {
   install_packages python3
+  touch "$system/tmp/begun"
   inside newcomer 'make test'
+  # Only `operator` differs from the build of `make dev`, which leaves out its controllers.
+  local twice
+  twice=$(comm -12 <(libraries -newer "$system/tmp/begun") <(libraries ! -newer "$system/tmp/begun"))
+  [ "${twice:-libquorumail_operator}" = libquorumail_operator ] || { echo "make test built again: $twice"; return 1; }
 }
 
 step_lint() {
