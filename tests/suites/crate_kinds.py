@@ -45,7 +45,7 @@ CONSENSUS_SAMPLE = [
     "faults::a_restarted_node_catches_up",
     "faults::replicas_that_are_far_behind",
     "faults::an_emptied_replica_does_not_help_to_elect",
-    "faults::idle_groups_go_quiet",
+    "faults::groups_stay_quiet_for_writes",
     "growth::new_partitions_take_commands",
     "leadership::a_leader_with_a_slow_disk",
     "levels::a_rolling_update_raises_the_level",

@@ -180,7 +180,7 @@ def summarise(timings: list[Timing], seconds: float, is_complete: bool, note: st
     failed = [timing.stage for timing in timings if timing.note != "ok"]
     verdict = f"Failed: {', '.join(failed)}. The output of each stage is in {OUT / 'logs'}." if failed else ""
     verdict = verdict or ("" if is_complete else "Interrupted: not all stages ran.")
-    parts = [reports.slowest(results), table, note, verdict, reports.counts(results) if results else ""]
+    parts = [reports.slowest(results), table, note, reports.counts(results) if results else "", verdict]
     print("".join(f"\n{part}\n" for part in parts if part), end="")
     return is_complete and not failed
 
