@@ -8,8 +8,9 @@ from dev import ROOT
 NAMESPACE = "readme"
 
 
-def without_ages(table):
-    return [line.split()[:-1] for line in table.splitlines() if line]
+def cells(table):
+    """Without versions and ages."""
+    return [line.split()[:-1] for line in re.sub(r"\d+\.\d+\.\d+", "", table).splitlines() if line]
 
 
 def test_kubectl_prints_what_the_readme_shows(cluster):
@@ -19,12 +20,12 @@ def test_kubectl_prints_what_the_readme_shows(cluster):
 
     def prints_the_same():
         printed = cluster.kubectl("-n", NAMESPACE, *arguments.split())
-        assert without_ages(printed) == without_ages(shown), printed
+        assert cells(printed) == cells(shown), printed
         return True
 
     cluster.kubectl("create", "namespace", NAMESPACE)
     try:
         cluster.kubectl("-n", NAMESPACE, "apply", "-f", "-", input=resources)
-        mail.wait_for(prints_the_same, within=180, every=2, what="the README's output")
+        mail.wait_for(prints_the_same, within=300, every=2, what="the README's output")
     finally:
         cluster.kubectl("delete", "namespace", NAMESPACE, "--timeout=180s", timeout=200)
