@@ -110,6 +110,7 @@ Step = Callable[[Deployment, Random], None]
 DISASTERS: dict[str, Step] = {
     "rollback": takeovers.rollback,
     "recovery": takeovers.recovery,
+    "rebuild": takeovers.rebuild,
     "recovery-to-instant": takeovers.recovery_to_instant,
     "repeated-recovery": takeovers.repeated_recovery,
     "promotion": takeovers.promotion,

@@ -87,6 +87,21 @@ def recovery(deployment: Deployment, random: Random) -> None:
     deployment.protect()
 
 
+def rebuild(deployment: Deployment, random: Random) -> None:
+    """The same resources are applied to a new Kubernetes, so the product chooses the cluster to recover."""
+    deployment.save()
+    deployment.live.destroy()
+    reply = deployment.run("backup", "predecessor")
+    if reply.is_success:
+        if reply.json["clusterUid"] != deployment.uid and "doubt" not in reply.json:
+            raise Violation(f"{deployment.uid} was lost, but a rebuild would recover {reply.json['clusterUid']}")
+    elif deployment.uid not in reply.text.partition("several clusters could be the predecessor")[2]:
+        raise Violation(f"{deployment.uid} was lost, but a rebuild would not offer it: {reply.text}")
+    recover(deployment, deployment.required, {})
+    deployment.work(random)
+    deployment.protect()
+
+
 def earlier_instant(deployment: Deployment, random: Random) -> Json:
     """Destroys the live cluster, and returns one of its instants. The repository may no longer have it."""
     deployment.need_archive()

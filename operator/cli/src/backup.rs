@@ -33,6 +33,7 @@ use crate::{
     manifest,
     output::{self, Format},
     pins::{self, PinCommand},
+    predecessor::{self, PredecessorArgs},
     progress::{Bar, follow},
     repository::{FromArgs, ToArgs, new_key, random_key, read_key},
 };
@@ -50,6 +51,8 @@ pub(super) enum BackupCommand {
     },
     /// Show a backup by Raft group, or the Kubernetes resources in it.
     Show(ShowArgs),
+    /// Name the cluster that a new MailCluster with `spec.recoverFrom` would recover.
+    Predecessor(PredecessorArgs),
     /// Check a repository for damaged or missing data.
     Verify(VerifyArgs),
     /// Remove backups outside the retention rules, and data that only they reference.
@@ -230,6 +233,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &BackupCommand
         BackupCommand::List { from } => list(target, format, from).await,
         BackupCommand::Show(args) if args.resources => show_resources(target, format, args).await,
         BackupCommand::Show(args) => show(target, format, args).await,
+        BackupCommand::Predecessor(args) => predecessor::run(target, format, args).await,
         BackupCommand::Verify(args) => verify(target, format, args).await,
         BackupCommand::Prune(args) => prune(target, format, args).await,
         BackupCommand::Delete(args) => delete(target, format, args).await,

@@ -42,6 +42,7 @@ mod partition;
 mod password_reset;
 mod pins;
 mod policy;
+mod predecessor;
 mod probe;
 mod progress;
 mod quarantine;

@@ -10,6 +10,7 @@ pub mod archive;
 pub mod fork;
 pub mod location;
 pub mod plan;
+pub mod predecessor;
 pub mod restore;
 pub mod retention;
 pub mod take;

@@ -1,6 +1,5 @@
 //! Looks for the predecessors of MailClusters in their repositories, and reports them on the BackupPolicies. ADR 62.
 
-mod lineage;
 mod search;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};

@@ -6,18 +6,18 @@ use std::{
 };
 
 use kube::ResourceExt as _;
-use quorumail_backup::{Limits, Lineage, Repository, RepositoryError, archive::Shipped};
+use quorumail_backup::{Limits, Repository, RepositoryError, archive::Shipped};
 use quorumail_crds::{
     BackupPolicy, MailCluster, START_AFRESH_ANNOTATION, condition::reason, extension::Extended,
     mailcluster::predecessor::CONFIRM_RECOVERY_ANNOTATION,
 };
+use quorumail_restore::predecessor::{History, Seeker, Survey};
 use quorumail_runtime::{
     context::Context,
     observations::predecessors::{Finding, Liveness, recovered},
     run_state::Failure,
 };
 
-use super::lineage::{self, History, Seeker};
 use crate::{
     backuppolicy::target::{self, Wanted, bucket_of},
     job::in_repository,
@@ -162,27 +162,17 @@ impl Search {
     }
 
     async fn look_for_predecessor(&mut self, repository: &Repository) -> Result<Finding, RepositoryError> {
-        let (listing, lineages) = (repository.list().await?, repository.lineages().await?);
-        let mut histories = History::of(&listing.backups);
-        for history in &mut histories {
-            history.reports = repository.progress_reports(&history.uid).await?;
-        }
+        let survey = Survey::read(repository).await?;
         let name = format!("{}/{}", self.cluster.namespace().unwrap_or_default(), self.cluster.name_any());
-        let seeker = Seeker {
-            name: &name,
-            own: self.cluster.status_extension.cluster_uid.as_deref(),
-            takes_any_name: self.may_recover(),
-            waived: self.annotation(START_AFRESH_ANNOTATION),
-            confirmed: self.annotation(CONFIRM_RECOVERY_ANNOTATION),
-        };
-        let end = match (lineage::end(&histories, &lineages, seeker), listing.unreadable.last()) {
+        let mut seeker = Seeker::new(&name);
+        seeker.own = self.cluster.status_extension.cluster_uid.as_deref();
+        seeker.takes_any_name = self.may_recover();
+        seeker.waived = self.annotation(START_AFRESH_ANNOTATION);
+        seeker.confirmed = self.annotation(CONFIRM_RECOVERY_ANNOTATION);
+        let end = match (survey.end(seeker), survey.damage()) {
             (Ok(Some(end)), _) => end,
-            (Ok(None), Some(unreadable)) if seeker.waived.is_none() => {
-                let text = format!(
-                    "backup {} may be a predecessor's, but cannot be read: {}",
-                    unreadable.id, unreadable.reason
-                );
-                return Ok(Finding::Failed(Failure::new("Damaged", text)));
+            (Ok(None), Some(damage)) if seeker.waived.is_none() => {
+                return Ok(Finding::Failed(Failure::new("Damaged", damage.to_owned())));
             }
             (Ok(None), _) => return Ok(Finding::Nothing),
             (Err(candidates), _) if self.may_recover() => return Ok(Finding::Failed(ambiguous(&candidates))),
@@ -190,7 +180,7 @@ impl Search {
             (Err(candidates), _) => candidates[0],
         };
         let liveness = match self.may_recover() {
-            true => self.liveness(repository, end, &lineages).await?,
+            true => self.liveness(repository, end, &survey).await?,
             false => Liveness::Unknown,
         };
         Ok(Finding::Predecessor { uid: end.uid.clone(), backup: end.backup.clone(), liveness })
@@ -200,28 +190,11 @@ impl Search {
         &mut self,
         repository: &Repository,
         end: &History,
-        lineages: &[Lineage],
+        survey: &Survey,
     ) -> Result<Liveness, RepositoryError> {
-        let (mut reports, mut doubt) = (end.reports.clone(), self.lacks_archive(end));
-        // These have no backup here, or they would be the end. One that has not archived either may never have opened.
-        for lineage in
-            lineages.iter().filter(|lineage| lineage.predecessor == end.uid && lineage.at >= end.backed_up)
-        {
-            let later = repository.progress_reports(&lineage.successor).await?;
-            if !later.is_empty() && later.iter().any(|report| Some(report.through) > end.last_report()) {
-                doubt = Some(format!(
-                    "{} has continued it, and that one's mail would be missing",
-                    lineage.successor
-                ));
-                reports.extend(later);
-            }
-        }
-        if let Some(fence) = repository.fence(&end.uid).await? {
-            doubt = Some(format!(
-                "{} has taken over from it, and has no backup in this repository",
-                fence.successor
-            ));
-        }
+        let successors = survey.successors(repository, end).await?;
+        let doubt = successors.doubt.or_else(|| self.lacks_archive(end));
+        let reports = [end.reports.clone(), successors.reports].concat();
         let is_confirmed = self.annotation(CONFIRM_RECOVERY_ANNOTATION) == Some(&end.uid);
         let silence = match is_confirmed {
             true if reports.is_empty() => Duration::ZERO,
@@ -246,12 +219,10 @@ impl Search {
 }
 
 fn ambiguous(candidates: &[&History]) -> Failure {
-    let named: Vec<_> =
-        candidates.iter().map(|end| format!("{} (newest backup {})", end.uid, end.backup)).collect();
     let text = format!(
         "several clusters could be the predecessor: {}. Annotate the MailCluster with {CONFIRM_RECOVERY_ANNOTATION}=UID \
          of the one to recover, or give the BackupPolicy a prefix of its own to start empty",
-        named.join(", ")
+        History::names(candidates)
     );
     Failure::new(reason::NOT_CONFIRMED, text)
 }

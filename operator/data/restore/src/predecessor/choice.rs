@@ -10,16 +10,19 @@ const OUTLIVES_MILLIS: i64 = 3_600_000;
 
 /// A cluster that has backups.
 #[derive(Debug, Clone)]
-pub(super) struct History {
-    pub(super) uid: String,
-    /// Its newest backup, and when that started.
-    pub(super) backup: String,
-    pub(super) backed_up: Timestamp,
+pub struct History {
+    /// Its cluster UID.
+    pub uid: String,
+    /// Its newest backup.
+    pub backup: String,
+    /// When that started.
+    pub backed_up: Timestamp,
     /// When its oldest backup started.
     began: Timestamp,
     /// Whether any of its backups has mail.
     has_mail: bool,
-    pub(super) reports: Vec<Shipped>,
+    /// The progress reports of its archive.
+    pub reports: Vec<Shipped>,
 }
 
 impl History {
@@ -43,7 +46,15 @@ impl History {
         all
     }
 
-    pub(super) fn last_report(&self) -> Option<Timestamp> {
+    /// These clusters with their newest backups, for a message.
+    pub fn names(all: &[&Self]) -> String {
+        let named: Vec<_> =
+            all.iter().map(|one| format!("{} (newest backup {})", one.uid, one.backup)).collect();
+        named.join(", ")
+    }
+
+    /// The latest instant that its archive has reported.
+    pub fn last_report(&self) -> Option<Timestamp> {
         self.reports.iter().map(|report| report.through).max()
     }
 
@@ -54,17 +65,25 @@ impl History {
 
 /// The cluster that searches.
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Seeker<'a> {
+#[non_exhaustive]
+pub struct Seeker<'a> {
     /// Its `namespace/name`.
-    pub(super) name: &'a str,
+    pub name: &'a str,
     /// Its cluster UID, if it has data.
-    pub(super) own: Option<&'a str>,
+    pub own: Option<&'a str>,
     /// Whether it takes a cluster of another name if none has its own.
-    pub(super) takes_any_name: bool,
+    pub takes_any_name: bool,
     /// The UID in the annotation `start-afresh`.
-    pub(super) waived: Option<&'a str>,
+    pub waived: Option<&'a str>,
     /// The UID in the annotation `confirm-recovery`.
-    pub(super) confirmed: Option<&'a str>,
+    pub confirmed: Option<&'a str>,
+}
+
+impl<'a> Seeker<'a> {
+    /// A cluster without data and without annotations.
+    pub fn new(name: &'a str) -> Self {
+        Self { name, ..Self::default() }
+    }
 }
 
 /// The end of the lineage, if there is one. The error has the candidates if the repository does not decide.
