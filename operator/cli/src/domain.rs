@@ -98,7 +98,11 @@ async fn show_dns(target: &Target, format: Format, args: &DnsArgs) -> Result<(),
         let lines: Vec<String> = rows.iter().map(|row| dns::zone_line(&row.record)).collect();
         return output::line(lines.join("\n").trim_end());
     }
-    output::print(format, &rows, |rows| table(rows))
+    output::print(format, &rows, |rows| table(rows))?;
+    if matches!(format, Format::Table) && rows.iter().any(|row| cut(&row.record.value) != row.record.value) {
+        eprintln!("long values are shortened; --zone prints them whole");
+    }
+    Ok(())
 }
 
 /// The MailDomains of the MailCluster that is meant, or of a namespace that has none.

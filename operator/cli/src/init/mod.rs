@@ -39,7 +39,7 @@ pub(super) struct InitArgs {
     /// The mail domain, such as example.org.
     domain: String,
     /// Where Kubernetes runs [default: other].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     platform: Option<Platform>,
     /// The load balancer's fixed address: an IP address; on aws, Elastic IP allocation IDs, separated by commas; on
     /// azure, RESOURCE_GROUP/NAME of a public IP. Or external-dns [default: external-dns].

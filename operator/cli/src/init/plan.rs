@@ -7,7 +7,7 @@ use quorumail_backup::{Endpoint, Provider};
 use quorumail_desk::syntax::is_host_name;
 use quorumail_restore::{Place, location::RepositoryUrl};
 
-use super::{InitArgs, PLACEHOLDER};
+use super::{InitArgs, PLACEHOLDER, SECRETS_FILE};
 use crate::{Failure, connect::Target};
 
 /// Wrong answers to one question before the command gives up.
@@ -17,6 +17,16 @@ const SUBMISSION_PORT: u16 = 587;
 const EXTERNAL_DNS: &str = "external-dns";
 const BUCKET_FORMS: &str = "https://s3.REGION.amazonaws.com/BUCKET, https://HOST/BUCKET, gs://BUCKET or \
                             https://ACCOUNT.blob.core.windows.net/CONTAINER";
+
+/// Stores whose consoles show `BUCKET.ENDPOINT`: how their endpoints end, and the number of labels before that.
+const VIRTUAL_HOSTED: [(&str, usize); 6] = [
+    (".digitaloceanspaces.com", 1),
+    (".linodeobjects.com", 1),
+    (".your-objectstorage.com", 1),
+    (".backblazeb2.com", 2),
+    (".wasabisys.com", 2),
+    (".scw.cloud", 2),
+];
 
 /// The platforms of docs/how-to/platforms.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -60,7 +70,7 @@ pub(super) enum Address {
 impl Address {
     fn parse(text: &str, platform: Platform) -> Result<Self, String> {
         let address = match platform {
-            _ if text == EXTERNAL_DNS => Some(Self::ExternalDns),
+            _ if text.eq_ignore_ascii_case(EXTERNAL_DNS) => Some(Self::ExternalDns),
             Platform::Aws => {
                 let ids: Vec<&str> = text.split(',').map(str::trim).collect();
                 ids.iter().all(|id| id.starts_with("eipalloc-")).then(|| Self::ElasticIps(ids.join(",")))
@@ -69,7 +79,11 @@ impl Address {
                 .split_once('/')
                 .filter(|(group, name)| !group.is_empty() && !name.is_empty() && !name.contains('/'))
                 .map(|(group, name)| Self::AzureIp { group: group.to_owned(), name: name.to_owned() }),
-            _ => text.parse().ok().map(Self::Ip),
+            _ => text
+                .parse()
+                .ok()
+                .filter(|ip: &IpAddr| !ip.is_loopback() && !ip.is_unspecified())
+                .map(Self::Ip),
         };
         address.ok_or_else(|| format!("give {}, or {EXTERNAL_DNS}", platform.address_form()))
     }
@@ -92,8 +106,14 @@ impl Bucket {
     fn parse(text: &str, args: &InitArgs) -> Result<Self, String> {
         let wrong = || format!("give {BUCKET_FORMS}, with an optional /PREFIX");
         let (mut endpoint, mut region, mut account) = (args.endpoint.clone(), args.region.clone(), None);
-        let url = match text.split_once("://").ok_or_else(wrong)? {
-            ("s3" | "gs", _) => text.to_owned(),
+        let (scheme, rest) = text.split_once("://").ok_or_else(wrong)?;
+        let scheme = scheme.to_ascii_lowercase();
+        let has_login = |rest: &str| rest.split('/').next().is_some_and(|host| host.contains('@'));
+        if has_login(rest) || endpoint.as_ref().is_some_and(|url| url.contains('@')) {
+            return Err(format!("the URL must hold no credentials; those go into {SECRETS_FILE}"));
+        }
+        let url = match (scheme.as_str(), rest) {
+            ("s3" | "gs", _) => format!("{scheme}://{rest}"),
             ("http" | "https", _) if endpoint.is_some() => {
                 return Err("with --endpoint, give s3://BUCKET".to_owned());
             }
@@ -103,6 +123,13 @@ impl Bucket {
                     // Other forms have the bucket in the host name, or lack the region.
                     let named = service.strip_prefix("s3.").filter(|named| !named.contains('.'));
                     region = Some(named.ok_or_else(wrong)?.to_owned());
+                }
+                if VIRTUAL_HOSTED.iter().any(|(suffix, labels)| {
+                    host.strip_suffix(suffix).is_some_and(|start| start.split('.').count() > *labels)
+                }) {
+                    return Err(
+                        "the host name seems to start with the bucket; give https://HOST/BUCKET".to_owned()
+                    );
                 }
                 account = host.strip_suffix(".blob.core.windows.net").map(str::to_owned);
                 endpoint = account.is_none().then(|| format!("{scheme}://{host}"));
@@ -125,14 +152,17 @@ impl Bucket {
 
 /// The host and the port.
 fn parse_relay(text: &str) -> Result<Option<(String, u16)>, String> {
-    if text == "none" {
+    let text = text.to_ascii_lowercase();
+    if ["none", "no", "n", "false", "off"].contains(&text.as_str()) {
         return Ok(None);
     }
-    let (host, port) = match text.rsplit_once(':') {
+    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
         Some((host, port)) => (host, port.parse::<u16>().ok().filter(|port| *port > 0)),
-        None => (text, Some(SUBMISSION_PORT)),
+        None => (text.as_str(), Some(SUBMISSION_PORT)),
     };
-    let host = host.to_ascii_lowercase();
+    // Postfix writes every relay in brackets.
+    let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    let host = bracketed.unwrap_or(host).trim_end_matches('.').to_owned();
     match port.filter(|_| is_host_name(&host) || host.parse::<IpAddr>().is_ok()) {
         Some(port) => Ok(Some((host, port))),
         None => Err("give HOST, HOST:PORT or none".to_owned()),
@@ -152,7 +182,7 @@ impl<R: BufRead> Questions<R> {
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> Result<T, Failure> {
         let Some(input) = self.0.as_mut().filter(|_| given.is_none()) else {
-            return parse(given.unwrap_or(default))
+            return parse(given.unwrap_or(default).trim())
                 .map_err(|reason| Failure::Usage(format!("{flag}: {reason}")));
         };
         for _ in 0..MAX_ATTEMPTS {
@@ -239,11 +269,12 @@ impl Plan {
 }
 
 fn public_name(what: &str, text: &str) -> Result<String, Failure> {
-    let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+    let name = text.trim();
+    let name = idna::domain_to_ascii(name.strip_suffix('.').unwrap_or(name)).unwrap_or_default();
     if is_host_name(&name) && name.contains('.') {
         return Ok(name);
     }
-    let rule = "must be a DNS name such as example.org, or xn--bcher-kva.example for bücher.example";
+    let rule = "must be a DNS name such as example.org";
     Err(Failure::Usage(format!("{what} {text:?} {rule}")))
 }
 

@@ -184,7 +184,12 @@ fn service(plan: &Plan) -> Vec<String> {
         }
         // ServiceLB uses the nodes' addresses, and ignores loadBalancerIP.
         Address::Ip(ip) if plan.platform == Platform::K3s => field(&format!("externalIPs: [\"{ip}\"]")),
-        Address::Ip(ip) => field(&format!("loadBalancerIP: \"{ip}\"")),
+        Address::Ip(ip) => {
+            field(&format!("loadBalancerIP: \"{ip}\""));
+            if ip.is_ipv6() {
+                field("ipFamilies: [IPv6]");
+            }
+        }
         Address::ElasticIps(ids) => annotate(ANNOTATION, "aws-load-balancer-eip-allocations", ids),
         Address::AzureIp { group, name } => {
             annotate(ANNOTATION, "azure-load-balancer-resource-group", group);
@@ -233,6 +238,7 @@ fn policy_spec(bucket: &Bucket) -> String {
 schedule: \"0 3 * * *\"  # UTC
 continuous: {{maxLag: 1m}}  # the archive between backups: a disaster loses at most this much mail
 rehearsal: {{schedule: \"0 5 1 * *\"}}  # restores the newest backup into a temporary cluster every month
+includeSecrets: true  # so that a recovery can show the generated passwords again
 encryptionKeySecretRef: {{name: {KEY_SECRET}}}
 target:
   {provider}:
@@ -287,7 +293,7 @@ pub(super) fn steps(plan: &Plan, resources: &str, secrets: &str) -> Vec<String> 
             "Start the service:\n\n    kubectl apply --server-side -f {RESOURCES_FILE} -f {SECRETS_FILE}\n    \
              kubectl -n {namespace} wait --for=condition=Ready mailcluster/{cluster} mailbox/postmaster --timeout=10m"
         ),
-        format!("{dns}\n\n    quorumail -n {namespace} domain dns --wrong"),
+        format!("{dns}\n\n    quorumail -n {namespace} domain dns --wrong --zone"),
         format!(
             "Send one message to the postmaster from outside, and answer it. Then check that it can carry real mail:\n\n    \
              quorumail -n {namespace} status --production --prometheus URL"

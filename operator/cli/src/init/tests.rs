@@ -86,10 +86,30 @@ fn every_form_of_a_bucket_becomes_its_target() {
 }
 
 #[test]
+fn values_are_taken_as_people_type_them() {
+    let line =
+        "Bücher.example --platform GCP --address External-DNS --bucket HTTPS://fra1.digitaloceanspaces.com/b";
+    let plan = plan_for(line).unwrap();
+    assert_eq!((plan.domain.as_str(), plan.bucket.name.as_str()), ("xn--bcher-kva.example", "b"));
+    for (typed, expected) in [
+        ("None", None),
+        ("no", None),
+        ("SMTP.Relay.example.", Some(("smtp.relay.example", 587))),
+        ("[relay.example]:465", Some(("relay.example", 465))),
+        ("[2001:db8::1]", Some(("2001:db8::1", 587))),
+    ] {
+        let relay = plan_of(&["example.org", "--relay", typed], None).unwrap().relay;
+        assert_eq!(relay, expected.map(|(host, port)| (host.to_owned(), port)), "{typed}");
+    }
+}
+
+#[test]
 fn wrong_input_is_refused_before_anything_is_written() {
     for line in [
         "localhost",
-        "bücher.example",
+        "example.org --address 127.0.0.1",
+        "example.org --bucket https://user:secret@s3.example.org/b",
+        "example.org --bucket https://b.fra1.digitaloceanspaces.com/p",
         "example.org;reboot",
         "example.org -n $(id)",
         "example.org --cluster a.b",
