@@ -37,6 +37,8 @@ pub mod kind {
     pub const CERTIFICATE_READY: &str = "CertificateReady";
     /// The host of each relay is in DNS, and no queued mail has failed to connect or log in to one.
     pub const RELAY_READY: &str = "RelayReady";
+    /// The hostname resolves to the public addresses of the Service.
+    pub const HOSTNAME_VERIFIED: &str = "HostnameVerified";
     /// Each filter that the operator runs from an image has a ready pod.
     pub const FILTERS_READY: &str = "FiltersReady";
     /// A value of the spec is valid and in force, but probably not what was meant. Present only while True.
@@ -263,7 +265,7 @@ pub mod reason {
     pub const HOSTNAME_NOT_SET: &str = "HostnameNotSet";
     /// The host that the records point to, or that of a relay, has no address in DNS.
     pub const HOST_NOT_FOUND: &str = "HostNotFound";
-    /// The host of each relay has an address.
+    /// The host of each relay has an address, or the hostname has that of the Service.
     pub const HOST_FOUND: &str = "HostFound";
     /// The mailnodes could not connect or log in to a relay.
     pub const CONNECTION_FAILED: &str = "ConnectionFailed";

@@ -679,7 +679,8 @@ pub struct MailClusterStatus {
     /// ReplicasApart: no partition has a majority of its replicas on one Kubernetes node, whose loss would stop it.
     /// CertificateReady (with tls.issuerRef, or tls.secretName and hostname): the certificate is issued, has not
     /// expired, and covers hostname. RelayReady (with a relay): its host is in DNS, and no queued mail has failed to
-    /// connect or log in to it. Paused: reconciliation is paused by annotation.
+    /// connect or log in to it. HostnameVerified (with a public address): hostname resolves to that address.
+    /// Paused: reconciliation is paused by annotation.
     /// Standby: the progress or lag of a standby or a recovery; False once it has taken over.
     /// AccountsPaused: accounts are not reconciled yet. RemoteBodies: some mail is read from the backup repository.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

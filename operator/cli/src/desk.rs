@@ -226,7 +226,7 @@ impl ApiView {
 }
 
 fn failed(error: kube::Error) -> DeskError {
-    DeskError::Failed(format!("Kubernetes: {error}"))
+    DeskError::Failed(Failure::from(error).to_string())
 }
 
 #[async_trait]

@@ -95,7 +95,13 @@ impl From<AdminError> for Failure {
 
 impl From<kube::Error> for Failure {
     fn from(error: kube::Error) -> Self {
-        Self::Failed(format!("Kubernetes: {error}"))
+        match error {
+            // Its own text adds a dump of the whole status.
+            kube::Error::Api(status) => {
+                Self::Failed(format!("Kubernetes: {}: {}", status.message, status.reason))
+            }
+            error => Self::Failed(format!("Kubernetes: {error}")),
+        }
     }
 }
 

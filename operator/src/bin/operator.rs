@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use quorumail_controller::{
     accounts, desks,
-    dns::{block_lists, relays, reverse, watch},
+    dns::{block_lists, hostname, relays, reverse, watch},
     lost_pods, mailcluster, onboarding, probes, resource_metrics, runs,
     runtime::{
         applied::Applied,
@@ -139,6 +139,7 @@ async fn work(
         () = block_lists::run(context.clone()) => false,
         () = reverse::run(context.clone()) => false,
         () = relays::run(context.clone()) => false,
+        () = hostname::run(context.clone()) => false,
         () = probes::run(context.clone()) => false,
         () = resource_metrics::run(context.clone()) => false,
         () = runs::run(context) => false,

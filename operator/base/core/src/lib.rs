@@ -29,6 +29,7 @@ pub mod names;
 pub mod outbound_addresses;
 pub mod policy;
 pub mod probe_account;
+pub mod public_addresses;
 pub mod rebalance;
 pub mod relays_config;
 pub mod remote_bodies;

@@ -1,8 +1,9 @@
-//! Background loops that use DNS: verifying and publishing the records of domains, and checking block lists and
-//! relays.
+//! Background loops that use DNS: verifying and publishing the records of domains, and checking block lists,
+//! hostnames and relays.
 
 pub mod block_lists;
 pub mod endpoint;
+pub mod hostname;
 pub mod mta_sts;
 pub mod relays;
 pub mod reverse;

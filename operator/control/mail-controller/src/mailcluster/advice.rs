@@ -10,7 +10,7 @@ use quorumail_crds::{
 
 use crate::runtime::context::Context;
 
-/// Warning and RelayReady, where they apply.
+/// Warning, RelayReady and HostnameVerified, where they apply.
 pub(super) fn conditions(
     cluster: &Extended<MailCluster>,
     context: &Context,
@@ -20,5 +20,6 @@ pub(super) fn conditions(
     let warning = warnings::of_spec(&merged(&cluster.spec, &cluster.spec_extension));
     let mut conditions = merge(old, warning.as_slice(), cluster.metadata.generation, now);
     conditions.extend(context.dns.relay_condition(cluster, now));
+    conditions.extend(context.dns.hostname_condition(cluster, now));
     conditions
 }

@@ -181,8 +181,10 @@ pub fn observed(certificate: &DynamicObject) -> Observed {
     let text = match ready {
         // Only the CertificateRequest shows why an issuer does not respond, or that it is missing.
         Some(ready) => format!(
-            "Certificate {name} is not ready yet: {}; see `kubectl describe certificaterequest`",
-            words(ready)
+            "Certificate {name} is not ready yet: {}; see `kubectl describe certificaterequest`, and check that {} {} exists",
+            words(ready),
+            certificate.data["spec"]["issuerRef"]["kind"].as_str().unwrap_or("Issuer"),
+            certificate.data["spec"]["issuerRef"]["name"].as_str().unwrap_or_default()
         ),
         None => format!("Certificate {name} is waiting for cert-manager; {more}"),
     };

@@ -43,6 +43,8 @@ pub struct Lookups {
     pub reverse: Mutex<HashMap<String, Option<Observed>>>,
     /// RelayReady by the uid of the MailCluster; `None` if it has no relay.
     pub relays: Mutex<HashMap<String, Option<Observed>>>,
+    /// HostnameVerified by the uid of the MailCluster; `None` if it has no hostname or no known public address.
+    pub hostnames: Mutex<HashMap<String, Option<Observed>>>,
     /// DnsVerified by the uid of each MailDomain whose DNSEndpoint cannot be created, because a foreign one has its name.
     pub conflicts: Mutex<HashMap<String, Observed>>,
     /// Until then external-dns counts as not installed.
@@ -63,6 +65,7 @@ impl Lookups {
             seen: Mutex::default(),
             reverse: Mutex::default(),
             relays: Mutex::default(),
+            hostnames: Mutex::default(),
             conflicts: Mutex::default(),
             no_endpoints_until: Mutex::default(),
         }
@@ -117,6 +120,11 @@ impl Lookups {
     /// The same for RelayReady.
     pub fn relay_condition(&self, cluster: &MailCluster, now: Timestamp) -> Option<Condition> {
         last_checked(&self.relays.lock(), kind::RELAY_READY, cluster, now)
+    }
+
+    /// The same for HostnameVerified.
+    pub fn hostname_condition(&self, cluster: &MailCluster, now: Timestamp) -> Option<Condition> {
+        last_checked(&self.hostnames.lock(), kind::HOSTNAME_VERIFIED, cluster, now)
     }
 
     /// The domains whose lookup is due. Forgets deleted ones.

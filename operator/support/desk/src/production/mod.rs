@@ -232,7 +232,13 @@ fn deletion_policy(installation: &Installation<'_>) -> Check {
 
 fn alerts(prometheus: Option<&Moment>) -> Check {
     match prometheus {
-        Some(moment) if moment.alerts.is_some() => Check::ok("Prometheus evaluates the alert rules"),
+        Some(Moment { alerts: Some(_), uptime: Some(_), .. }) => {
+            Check::ok("Prometheus evaluates the alert rules, and has this cluster's metrics")
+        }
+        Some(Moment { alerts: Some(_), .. }) => Check::unknown(
+            "Prometheus has the alert rules, but no result of this cluster's probes",
+            "Wait a few minutes. Then check that probes are on, and that it selects the monitors; see docs/how-to/monitor.md.",
+        ),
         Some(_) => Check::missed(
             "Prometheus has none of the alert rules",
             "Set the chart values monitoring.prometheusRule, serviceMonitors and labels; see docs/how-to/monitor.md.",

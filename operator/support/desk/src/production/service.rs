@@ -5,7 +5,11 @@ use std::net::IpAddr;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorumail_client::pki;
-use quorumail_core::{dns::TTL, names::public_secret};
+use quorumail_core::{
+    dns::TTL,
+    names::public_secret,
+    public_addresses::{self, FIXED_ADDRESS_ANNOTATION},
+};
 use quorumail_crds::{
     condition::{kind, reason},
     mailcluster::{PublicPort, ServiceType},
@@ -33,7 +37,7 @@ const FIXED_ADDRESS: [&str; 9] = [
     "metallb.universe.tf/loadBalancerIPs",
     "lbipam.cilium.io/ips",
     "kube-vip.io/loadbalancerIPs",
-    "quorumail.io/fixed-address",
+    FIXED_ADDRESS_ANNOTATION,
 ];
 /// Annotations of a Service with the host names that external-dns points at it.
 const EXTERNAL_DNS: [&str; 2] =
@@ -56,9 +60,22 @@ pub(super) fn address(installation: &Installation<'_>) -> Check {
     let service = &cluster.spec.service;
     let endpoints = cluster.status.as_ref().and_then(|status| status.endpoints.as_ref());
     let external = endpoints.map(|endpoints| endpoints.external.join(", ")).unwrap_or_default();
+    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let events = format!("See the events in `kubectl -n {namespace} describe service {name}`.");
     if service.type_ == ServiceType::LoadBalancer && external.is_empty() {
-        let remedy = format!("See the events in `kubectl describe service {}`.", cluster.name_any());
-        return Check::missed("the load balancer has no address", remedy);
+        return Check::missed("the load balancer has no address", events);
+    }
+    let is_granted = |asked: &String| {
+        external
+            .split(", ")
+            .any(|given| given.parse::<IpAddr>().is_ok_and(|given| asked.parse() == Ok(given)))
+    };
+    if let Some(asked) = cluster.spec_extension.service.load_balancer_ip.as_ref().filter(|it| !is_granted(it))
+    {
+        let text = format!("spec.service.loadBalancerIP is {asked}, but the load balancer has {external}");
+        let remedy =
+            format!("{events} It may need an annotation instead; see docs/how-to/production.md#address.");
+        return Check::missed(text, remedy);
     }
     if service.type_ == ServiceType::LoadBalancer && !service.exposes(PublicPort::Smtp) {
         return Check::missed("the load balancer has no port 25", "Add smtp to spec.service.ports.");
@@ -75,7 +92,17 @@ pub(super) fn address(installation: &Installation<'_>) -> Check {
     }
     // The operator looks up the host together with the records, and reports HostNotFound before these reasons.
     let looked_up = [reason::RECORDS_PRESENT, reason::RECORDS_WRONG, reason::POLICY_NOT_SERVED];
-    match verified().any(|found| looked_up.contains(&found.reason.as_str())) {
+    let compared = installation.condition(kind::HOSTNAME_VERIFIED);
+    if let Some(wrong) = compared.filter(|compared| compared.status == "False") {
+        let remedy = format!(
+            "Correct the record. If its address forwards to the Service, state it in spec.service.annotations as \
+             {FIXED_ADDRESS_ANNOTATION}."
+        );
+        return Check::missed(&wrong.message, remedy);
+    }
+    // Only external-dns knows the addresses of a NodePort.
+    let is_own = compared.is_some_and(|it| it.status == "True") || public_addresses::of(cluster).is_empty();
+    match is_own && verified().any(|found| looked_up.contains(&found.reason.as_str())) {
         true => Check::ok(format!("the address of {host} is kept by {keeper}")),
         false => Check::unknown(format!("no DNS response yet for the address of {host}"), AWAIT_LOOKUP),
     }

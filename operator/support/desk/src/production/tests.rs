@@ -24,6 +24,7 @@ struct Site {
     filters: Vec<FilterHealth>,
     certified_name: &'static str,
     is_trusted: bool,
+    uptime: Option<f64>,
 }
 
 fn condition(type_: &str, status: &str, reason: &str) -> Value {
@@ -67,7 +68,10 @@ impl Site {
                 "recoverFrom": {"backupPolicy": "nightly"},
             },
             "status": {
-                "conditions": [condition("ReverseDnsVerified", "True", "RecordsPresent")],
+                "conditions": [
+                    condition("ReverseDnsVerified", "True", "RecordsPresent"),
+                    condition("HostnameVerified", "True", "HostFound"),
+                ],
                 "endpoints": {"smtp": "", "submissions": "", "imaps": "", "external": ["192.0.2.1"]},
             },
         });
@@ -108,6 +112,7 @@ impl Site {
             filters: vec![FilterHealth { name: "rspamd".into(), ..FilterHealth::default() }],
             certified_name: HOST,
             is_trusted: true,
+            uptime: Some(1.0),
         }
     }
 
@@ -130,7 +135,7 @@ impl Site {
         let mut roots = RootCertStore::empty();
         let trusted = if self.is_trusted { issuer.cert } else { other.cert };
         roots.add(CertificateDer::from_pem_slice(trusted.as_bytes()).unwrap()).unwrap();
-        let prometheus = Moment { alerts: Some(Vec::new()), ..Moment::default() };
+        let prometheus = Moment { alerts: Some(Vec::new()), uptime: self.uptime, ..Moment::default() };
         let evidence = Evidence {
             installation: Some(Installation::new(&cluster, vec![&domain], policies.iter().collect())),
             is_dev: false,
@@ -170,7 +175,7 @@ fn a_correct_installation_passes_on_every_platform() {
     }
     let relayed = |site: &mut Site| {
         site.cluster["spec"]["smtp"] = json!({"relay": {"host": "relay.example"}});
-        site.cluster["status"]["conditions"] = json!([]);
+        site.cluster["status"]["conditions"].as_array_mut().unwrap().remove(0);
         site.domain["spec"]["spf"] = json!({"include": ["_spf.relay.example"]});
         site.events[0] = attempt(1, "relay.example", "delivered");
     };
@@ -189,6 +194,7 @@ fn nothing_holds_without_evidence() {
         "unknown mx, unknown address, unknown spf, unknown dkim, unknown dmarc"
     );
     assert_eq!(after(|site| site.domain["spec"]["spf"] = json!({})), "unknown ptr, unknown spf");
+    assert_eq!(after(|site| site.uptime = None), "unknown alerts");
     assert_eq!(after(|site| site.events.clear()), "unknown outbound, unknown client-addresses");
     assert_eq!(after(|site| site.filters.clear()), "unknown filter");
     assert_eq!(after(|site| site.policies[0]["status"] = json!({})), "unknown backup, unknown recovery");
@@ -225,6 +231,11 @@ fn mail_that_would_go_elsewhere_is_a_miss() {
     );
     assert_eq!(after(|site| site.cluster["status"]["endpoints"]["external"] = json!([])), "missed address");
     assert_eq!(after(|site| site.cluster["spec"]["service"]["ports"] = json!(["imaps"])), "missed address");
+    let ignored = |site: &mut Site| site.cluster["status"]["endpoints"]["external"] = json!(["192.0.2.7"]);
+    assert_eq!(after(ignored), "missed address");
+    for (status, expected) in [("False", "missed address"), ("Unknown", "unknown address")] {
+        assert_eq!(after(|site| site.cluster["status"]["conditions"][1]["status"] = json!(status)), expected);
+    }
 }
 
 #[test]
@@ -250,6 +261,12 @@ fn only_a_delivery_by_the_current_default_route_proves_that_mail_leaves() {
     assert_eq!(sent(json!({}), &[attempt(1, "local", "delivered")]), "unknown outbound");
     assert_eq!(sent(json!({}), &both), "", "one receiver is down");
     assert_eq!(sent(json!({"relay": {"host": "a.example"}}), &both), "missed outbound");
+    for (detail, expected) in
+        [("550 5.7.1 relaying denied", "missed outbound"), ("550 5.1.1 no such user", "")]
+    {
+        let refused = [both[0].clone(), Event { detail: detail.into(), ..attempt(2, "a.example", "failed") }];
+        assert_eq!(sent(json!({"relay": {"host": "a.example"}}), &refused), expected);
+    }
     let partner = json!({"relays": [{"domains": ["partner.example"], "host": "a.example"}]});
     assert_eq!(sent(partner, &both), "missed outbound");
 }

@@ -37,8 +37,10 @@ pub(super) fn outbound(evidence: &Evidence<'_>) -> Check {
             "Send a message to an address at another provider.",
         );
     };
-    // One MX host that defers mail says nothing about port 25, but a relay's password can stop working.
-    let is_relay_failing = relay.is_some() && others.is_empty() && newest.result == "deferred";
+    // One MX host that refuses mail says nothing about port 25, but a relay's account can stop working.
+    let blames_message = ["5.1.1", "5.1.2", "5.2.", "5.3.4"].iter().any(|code| newest.detail.contains(code));
+    let is_relay_failing =
+        relay.is_some() && others.is_empty() && newest.result != "delivered" && !blames_message;
     match attempts.iter().find(|attempt| attempt.result == "delivered") {
         Some(delivered) if !is_relay_failing => {
             Check::ok(format!("{} accepted mail at {:.0}", delivered.via, delivered.at))
