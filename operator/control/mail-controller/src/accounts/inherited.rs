@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
     Api, ResourceExt as _,
-    api::{Patch, PatchParams},
+    api::{ObjectMeta, Patch, PatchParams},
     runtime::events::EventType,
 };
 use quorumail_client::{
@@ -32,6 +32,7 @@ use quorumail_crds::{
     extension::Extended,
     is_paused,
     mailcluster::predecessor::PredecessorState,
+    maildirectory::OWNER_LABEL,
 };
 use quorumail_proto::MailboxSettings;
 use quorumail_reconcile::accounts::{Snapshot, inherited};
@@ -51,6 +52,8 @@ use crate::runtime::{
 
 /// The reason of the Event about a suspension that was kept.
 const SUSPENSION_KEPT: &str = "SuspensionKept";
+/// The manifest of a client-side apply.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The names and passwords of the retained Secrets of a namespace, by address. Never logged.
 type RetainedPasswords = HashMap<String, Vec<(String, String)>>;
@@ -223,8 +226,8 @@ impl<'a> Inheritance<'a> {
         Ok(())
     }
 
-    /// After a recovery, sets `spec.suspended` on the heirs whose accounts are suspended, because Git does not have
-    /// what the support desk changed. Their `credentials` become conditions, so that this round does not apply them.
+    /// Sets `spec.suspended` on the heirs whose accounts are suspended, because Git does not have what the support desk
+    /// changed. Their `credentials` become conditions, so that this round does not apply them.
     pub(super) async fn keep_suspensions(
         &self,
         heirs: &Heirs,
@@ -233,13 +236,15 @@ impl<'a> Inheritance<'a> {
         // Not without a password: a suspended Mailbox is applied even then, and the account would lose its own.
         let would_resume = |heir: &&Heir| {
             let credential = credentials.get(&heir.mailbox.uid().unwrap_or_default());
-            self.is_recovered && !heir.mailbox.spec.suspended && credential.is_some_and(Result::is_ok)
+            !heir.mailbox.spec.suspended && credential.is_some_and(Result::is_ok)
         };
         let heirs: Vec<&Heir> = heirs.mailboxes.iter().filter(would_resume).collect();
         let addresses: Vec<String> = heirs.iter().map(|heir| heir.address.clone()).collect();
         let accounts = self.admin.declared_settings(&addresses).await?;
         for heir in heirs {
-            if own_account(heir, &accounts).is_some_and(|account| account.suspended) {
+            if own_account(heir, &accounts).is_some_and(|account| account.suspended)
+                && (self.is_recovered || !self.is_resumed(&heir.mailbox).await?)
+            {
                 let condition = self.suspend(&heir.mailbox).await?;
                 credentials.insert(heir.mailbox.uid().unwrap_or_default(), Err(condition));
             }
@@ -247,9 +252,19 @@ impl<'a> Inheritance<'a> {
         Ok(())
     }
 
+    /// Whether a MailDirectory or the applied manifest says that the mailbox is not suspended.
+    async fn is_resumed(&self, mailbox: &Mailbox) -> Result<bool, SyncError> {
+        let mailboxes: Api<Mailbox> =
+            Api::namespaced(self.context.client.clone(), &mailbox.namespace().unwrap_or_default());
+        // The watches drop the managed fields.
+        let live = mailboxes.get_metadata_opt(&mailbox.name_any()).await.map_err(api("read a Mailbox"))?;
+        Ok(mailbox.labels().contains_key(OWNER_LABEL)
+            || live.is_some_and(|live| states_suspension(&live.metadata)))
+    }
+
     /// Returns the condition Ready until the watch delivers the change.
     async fn suspend(&self, mailbox: &Mailbox) -> Result<Observed, SyncError> {
-        const ACTION: &str = "keep the suspension of a recovered account";
+        const ACTION: &str = "keep the suspension of an account";
         let namespace = mailbox.namespace().unwrap_or_default();
         let mailboxes: Api<Mailbox> = Api::namespaced(self.context.client.clone(), &namespace);
         let patch = Patch::Merge(
@@ -260,13 +275,25 @@ impl<'a> Inheritance<'a> {
             return refused(&error, kind::READY, ACTION).ok_or_else(|| api(ACTION)(error));
         }
         let message = format!(
-            "the recovered cluster has this account suspended, so spec.suspended was set; to lift that, run \
+            "this account was suspended before this Mailbox existed, so spec.suspended was set; to lift that, run \
              `quorumail -n {namespace} mailbox suspend --undo {}`",
             mailbox.spec.address
         );
         self.context.events.publish(mailbox, EventType::Warning, SUSPENSION_KEPT, &message).await;
         Ok(Observed::no(kind::READY, reason::PENDING, message))
     }
+}
+
+/// Whether the applied manifest has the field `suspended`. The spec cannot tell, because the field has a default.
+fn states_suspension(metadata: &ObjectMeta) -> bool {
+    let last_applied = metadata.annotations.as_ref().and_then(|all| all.get(LAST_APPLIED));
+    let last_applied = last_applied.and_then(|json| serde_json::from_str::<serde_json::Value>(json).ok());
+    let mut applied =
+        metadata.managed_fields.iter().flatten().filter(|it| it.operation.as_deref() == Some("Apply"));
+    last_applied.is_some_and(|manifest| manifest["spec"]["suspended"].is_boolean())
+        || applied.any(|entry| {
+            entry.fields_v1.as_ref().is_some_and(|set| set.0["f:spec"]["f:suspended"].is_object())
+        })
 }
 
 /// The account at an heir's address, unless it has another holder.
