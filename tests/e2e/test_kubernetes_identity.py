@@ -79,7 +79,7 @@ def storage(cluster, tmp_path):
     cluster.kubectl("delete", f"pv/{VOLUME}", f"storageclass/{VOLUME}", "--timeout=60s")
 
 
-def test_renames_a_prune_and_a_move_keep_passwords_and_dkim_keys(cluster, storage):
+def test_renames_a_prune_and_a_move_keep_passwords_and_dkim_keys(cluster, storage, s3):
     old, new = Site(cluster, OLD), Site(cluster, NEW)
     install(old, bob(old, "first"), storage=storage)
     (password, before, records), of_bob = with_mail(old), secret_of(old, "first")
@@ -93,6 +93,17 @@ def test_renames_a_prune_and_a_move_keep_passwords_and_dkim_keys(cluster, storag
     cluster.apply(bob(old, "third"))
     assert secret_of(old, "third") == of_bob
     mail.wait_for(lambda: opens(old, of_bob), every=1, what="the login after the renames")
+
+    # A rename keeps a suspension, unless the manifest lifts it.
+    old.kubectl("patch", "mailbox/third", "--type=merge", "-p", json.dumps({"spec": {"suspended": True}}))
+    mail.wait_for(lambda: not opens(old, of_bob), every=1, what="the suspension")
+    old.kubectl("delete", "mailbox/third", "--timeout=60s")
+    cluster.apply(bob(old, "fourth"))
+    assert secret_of(old, "fourth") == of_bob and not opens(old, of_bob)
+    assert cluster.get("-n", OLD, "mailbox", "fourth")["spec"]["suspended"]
+    old.kubectl("delete", "mailbox/fourth", "--timeout=60s")
+    cluster.apply(bob(old, "fifth", suspended=False))
+    mail.wait_for(lambda: opens(old, of_bob), every=1, what="the login after the suspension")
 
     # In the order of Flux, and slowly enough for a round in between.
     old.kubectl("delete", "mailbox/ann", "maildomain/sites", "--wait=false")
@@ -117,6 +128,16 @@ def test_renames_a_prune_and_a_move_keep_passwords_and_dkim_keys(cluster, storag
     of_successor = secret_of(new, "successor")
     mail.wait_for(lambda: opens(new, of_successor), every=1, what="the login of the next holder")
     assert not opens(new, replaced)
+
+    # The UID has the old namespace, but a new cluster in this one must find its predecessor.
+    backups = "\n---\n".join([*secrets_of_backups(NEW), policy(s3, prefix="moved", namespace=NEW)])
+    cluster.apply(backups)
+    cluster.wait("LastBackupSucceeded", "backuppolicy/nightly", namespace=NEW)
+    delete(cluster, NEW)
+    cluster.apply(json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NEW}}))
+    cluster.apply(backups)
+    cluster.apply(resource("MailCluster", "mail", {"nodes": 1, "storage": {"size": "1Gi"}}, NEW))
+    assert cluster_uid in new.reaches("Ready", "VolumesEmpty")
 
 
 def test_a_recovery_after_the_deletion_of_the_namespace_keeps_accounts_keys_and_suspensions(cluster, s3):

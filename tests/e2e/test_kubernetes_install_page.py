@@ -11,7 +11,7 @@ import kubernetes
 import mail
 import portal
 import test_kubernetes_backup
-from backups import ACCESS_KEY, BUCKET, SECRET_KEY
+from backups import ACCESS_KEY, BUCKET, SECRET_KEY, resource
 from dev import BIN
 from flux import Flux, Repository
 from kubernetes import documented
@@ -65,11 +65,16 @@ def test_flux_rebuilds_the_service_of_the_install_page_on_a_new_kubernetes(clust
         "https://s3.example.org/mail-backups": f"http://{s3.address}/{BUCKET}"})
     for_this_machine(files / "mail.yaml")
     step("## 5. Start the service")
-    change_password(cluster, step("## 5. Start the service", 1))
+    generated = step("## 5. Start the service", 1)
+    change_password(cluster, generated)
     check = f"! {BIN}/quorumail -n mail status --production"
     mail.wait_for(lambda: "v=DMARC1; p=reject" in cluster.shell(check), within=90, every=2, what="the missing record")
 
     cluster.wait("LastBackupSucceeded", "backuppolicy/nightly")
+    # The first backup may precede the generated Secret.
+    cluster.apply(resource("MailBackup", "with-secret", {"policyRef": {"name": "nightly"}}, namespace="mail"))
+    cluster.kubectl("-n", "mail", "wait", "mailbackup/with-secret", "--for=jsonpath={.status.phase}=Succeeded",
+                    "--timeout=90s")
     mail.send(cluster.address("service/mail", 25), mail.message("x@elsewhere.example", USER, "after the backup"))
     before = mail.wait_for(lambda: (found := served(cluster))[0]["INBOX"][1] and found, what="the message")
     now = time.time()
@@ -90,4 +95,7 @@ def test_flux_rebuilds_the_service_of_the_install_page_on_a_new_kubernetes(clust
                       within=90, every=1, what="a cluster that waits for its Secrets")
         cluster.kubectl("apply", "-f", str(files / "mail-secrets.yaml"))
         flux.ready()
+        mail.wait_for(lambda: step("## 5. Start the service", 1) == generated, within=60, every=1,
+                      what="the generated password in its Secret")
+        cluster.wait("Ready", "mailbox/postmaster")
         assert served(cluster) == before

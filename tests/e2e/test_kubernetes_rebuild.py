@@ -111,6 +111,15 @@ def test_the_same_files_recover_two_disasters_and_a_second_copy_stays_closed(sit
     staging.reaches("Ready", "PredecessorRunning")
     assert staging.has_no_pods()
 
+    # A copy that has never seen production run does not take its place either.
+    staging.lose()
+    production.wait_for_archive()
+    uid = cluster.get("-n", production.namespace, "mailcluster", "mail")["status"]["clusterUid"]
+    assert uid in production.cli("backup", "predecessor")
+    production.lose()
+    staging.sync()
+    assert uid in staging.reaches("Ready", "NotConfirmed") and staging.has_no_pods()
+
 
 def test_without_the_field_a_new_cluster_stays_closed_until_a_way_on_is_chosen(cluster, site):
     plain = site("plain", "plain")

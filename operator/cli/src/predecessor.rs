@@ -13,7 +13,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(super) struct PredecessorArgs {
-    /// The new MailCluster, if several services share the repository.
+    /// The new MailCluster, if several services share the repository [default: without --from, that of the namespace].
     #[arg(long, value_name = "NAMESPACE/NAME")]
     of: Option<String>,
     #[command(flatten)]
@@ -33,8 +33,16 @@ struct Predecessor {
 
 pub(super) async fn run(target: &Target, format: Format, args: &PredecessorArgs) -> Result<(), Failure> {
     let repository = args.from.open(target).await?;
-    let survey = Survey::read(&repository).await?;
-    let mut seeker = Seeker::new(args.of.as_deref().unwrap_or_default());
+    let name = match &args.of {
+        None if args.from.is_of_policy() && target.dev.is_none() => {
+            // The policy may have been applied before its MailCluster.
+            let found = target.kubernetes().await;
+            found.map(|found| format!("{}/{}", found.namespace, found.cluster)).unwrap_or_default()
+        }
+        given => given.clone().unwrap_or_default(),
+    };
+    let survey = Survey::read(&repository, &name).await?;
+    let mut seeker = Seeker::new(&name);
     seeker.takes_any_name = true;
     let end = match survey.end(seeker) {
         Ok(Some(end)) => end,

@@ -139,6 +139,11 @@ impl ToArgs {
 }
 
 impl FromArgs {
+    /// Whether it is the repository of a BackupPolicy.
+    pub(super) fn is_of_policy(&self) -> bool {
+        self.place.is_none()
+    }
+
     /// Another repository, with the same key and credentials.
     pub(super) fn config_at(&self, place: &RepositoryUrl) -> Result<RepositoryConfig, Failure> {
         self.access.config(place)
@@ -190,8 +195,15 @@ impl AccessArgs {
             Some(file) => Some(read_secret(file)?),
             None => policy.ca_pem().await?,
         };
+        let is_overridden = self.has_credentials(bucket.service.provider);
+        let has_option =
+            self.web_identity || self.access_key_file.is_some() || self.secret_key_file.is_some();
+        if is_overridden && !has_option && !spec.web_identity {
+            let names = credential_variables(bucket.service.provider).join(" or ");
+            eprintln!("using the credentials in {names} instead of those of the BackupPolicy");
+        }
         // The workload identity of a policy is that of its pods, so this process needs credentials of its own.
-        let temporary = match spec.web_identity || self.has_credentials(bucket.service.provider) {
+        let temporary = match spec.web_identity || is_overridden {
             true => self.add_credentials(&mut bucket)?,
             false => policy.add_credentials(&mut bucket).await?,
         };

@@ -75,9 +75,12 @@ pub(crate) fn condition(
 ) -> Option<Condition> {
     let old = policy.status.as_ref().map_or(&[][..], |status| &status.conditions);
     let is_restored = awaits_restore(cluster) || cluster.status.as_ref()?.restored_time.is_some();
+    // The MailCluster's Ready names the ways on, which differ from these.
+    let may_recover =
+        cluster.spec_extension.recover_from.is_some() && cluster.status_extension.cluster_uid.is_none();
     let name = cluster.name_any();
     let (reason, text) = match context.stores.predecessors.get(cluster, &policy.name_any()) {
-        Some(Finding::Predecessor { uid, backup, .. }) if !is_restored => (
+        Some(Finding::Predecessor { uid, backup, .. }) if !is_restored && !may_recover => (
             reason::NOT_RECOVERED,
             format!(
                 "the repository holds the earlier cluster {uid}, whose mail MailCluster {name} does not have; its \

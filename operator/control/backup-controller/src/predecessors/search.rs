@@ -126,6 +126,11 @@ impl Search {
             && from.is_some_and(|from| from.backup_policy == self.policy.name_any())
     }
 
+    /// As it starts a cluster UID.
+    fn name(&self) -> String {
+        format!("{}/{}", self.cluster.namespace().unwrap_or_default(), self.cluster.name_any())
+    }
+
     fn annotation(&self, name: &str) -> Option<&str> {
         self.cluster.annotations().get(name).map(String::as_str)
     }
@@ -162,8 +167,8 @@ impl Search {
     }
 
     async fn look_for_predecessor(&mut self, repository: &Repository) -> Result<Finding, RepositoryError> {
-        let survey = Survey::read(repository).await?;
-        let name = format!("{}/{}", self.cluster.namespace().unwrap_or_default(), self.cluster.name_any());
+        let name = self.name();
+        let survey = Survey::read(repository, &name).await?;
         let mut seeker = Seeker::new(&name);
         seeker.own = self.cluster.status_extension.cluster_uid.as_deref();
         seeker.takes_any_name = self.may_recover();
@@ -204,6 +209,10 @@ impl Search {
         Ok(match (Watch::update(&mut self.watch, &end.uid, reports, silence, Instant::now()), doubt) {
             (Liveness::Unknown | Liveness::Lost, Some(why)) if !is_confirmed => {
                 Liveness::NeedsConfirmation(why)
+            }
+            // A staging copy must not open with the mail of a production that is only stopped.
+            (Liveness::Lost, None) if !is_confirmed && end.name != self.name() => {
+                Liveness::NeedsConfirmation("it has another namespace or name".to_owned())
             }
             (liveness, _) => liveness,
         })

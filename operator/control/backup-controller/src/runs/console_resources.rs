@@ -1,8 +1,8 @@
 //! Recreates the [resources of the console](quorumail_core::console_resources) after `spec.recoverFrom` has recovered a
 //! cluster.
 //!
-//! One task for each such MailCluster runs until they all exist, and then annotates the MailCluster. Until then, its
-//! backups include the missing ones, so that another disaster does not lose them.
+//! One task for each such MailCluster runs until they all exist. It then restores the generated passwords, and annotates
+//! the MailCluster. Until then, its backups include the missing ones, so that another disaster does not lose them.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -38,7 +38,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::{task::AbortHandle, time::Instant};
 
-use super::{Supervisor, reconcile::ready};
+use super::{Supervisor, generated_passwords::Passwords, reconcile::ready};
 use crate::backuppolicy::target::{self, Wanted, bucket_of};
 
 /// The pause for the watches to return the created objects. It doubles with each consecutive failure.
@@ -47,6 +47,8 @@ const PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// How long backups wait to learn which resources are missing. After that, the mail matters more.
 const READ_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long the generated passwords wait for a Mailbox that cannot be applied.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The reason of the warning events.
 const NOT_RECREATED: &str = "ResourcesNotRecreated";
 
@@ -130,6 +132,7 @@ impl Supervisor {
 struct Manifests {
     stored: Vec<Value>,
     requested: Vec<Value>,
+    read: Instant,
 }
 
 async fn run(context: Arc<Context>, (namespace, name): Key, missing: Missing) {
@@ -160,17 +163,26 @@ async fn attempt(
     let admin = Arc::new(context.clients.connect(cluster).await.map_err(text)?.0);
     if manifests.is_none() {
         let stored = read_backup(context, cluster).await?;
-        *manifests = Some(Manifests { requested: read_requests(&admin, &stored).await?, stored });
+        *manifests = Some(Manifests {
+            requested: read_requests(&admin, &stored).await?,
+            stored,
+            read: Instant::now(),
+        });
     }
-    let Some(Manifests { stored, requested }) = manifests.as_ref() else { return Ok(false) };
+    let Some(Manifests { stored, requested, read }) = manifests.as_ref() else { return Ok(false) };
     // Before the directory, which loses an account before its resource is gone.
     let present = accounts_of(&context.stores, cluster);
     let directory = read_directory(&admin, &present).await.map_err(text)?;
     let missing = console_resources::missing(stored, requested, cluster, &present, &directory);
     *shared.lock() = Some(missing.clone());
     if missing.domains.is_empty() && missing.mailboxes.is_empty() && missing.lists.is_empty() {
-        let api: Api<MailCluster> =
-            Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
+        let home = cluster.namespace().unwrap_or_default();
+        let passwords = Passwords::of(stored, &home, &present);
+        if passwords.are_early(&present) && read.elapsed() < APPLY_TIMEOUT {
+            return Ok(false);
+        }
+        passwords.restore(&context.client).await.map_err(text)?;
+        let api: Api<MailCluster> = Api::namespaced(context.client.clone(), &home);
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         let (name, uid) = (cluster.name_any(), cluster.uid());
         let patch = json!({"metadata": {"uid": uid, "annotations": {CONSOLE_RESOURCES_ANNOTATION: uid}}});

@@ -8,6 +8,7 @@
 
 mod archives;
 mod console_resources;
+mod generated_passwords;
 mod hibernation;
 mod reconcile;
 mod records;

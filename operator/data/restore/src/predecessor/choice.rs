@@ -13,6 +13,8 @@ const OUTLIVES_MILLIS: i64 = 3_600_000;
 pub struct History {
     /// Its cluster UID.
     pub uid: String,
+    /// Its `namespace/name`. That in the UID is outdated once its volumes have been moved.
+    pub name: String,
     /// Its newest backup.
     pub backup: String,
     /// When that started.
@@ -39,7 +41,8 @@ impl History {
                 }
                 None => {
                     let (began, backed_up) = (info.started, info.started);
-                    all.push(Self { uid, backup, backed_up, began, has_mail, reports: Vec::new() });
+                    let name = Cluster::name_in(&uid).to_owned();
+                    all.push(Self { uid, name, backup, backed_up, began, has_mail, reports: Vec::new() });
                 }
             }
         }
@@ -93,8 +96,10 @@ pub(super) fn end<'a>(
     seeker: Seeker<'_>,
 ) -> Result<Option<&'a History>, Vec<&'a History>> {
     let waived = histories.iter().find(|history| Some(history.uid.as_str()) == seeker.waived);
+    let own = seeker.own.map(|own| descendants(lineages, |uid| uid == own)).unwrap_or_default();
     let is_open = |history: &&History| {
         Some(history.uid.as_str()) != seeker.own
+            && !own.contains(&history.uid)
             && !is_continued(history, histories, lineages, seeker.own)
             // The annotation names one cluster, and must not bring up the ones before it.
             && waived.is_none_or(|waived| waived.uid != history.uid && history.last_seen() >= waived.began)
@@ -111,7 +116,7 @@ pub(super) fn end<'a>(
     ends.sort_by_key(|end| std::cmp::Reverse(end.last_seen()));
     let Some((&newest, others)) = ends.split_first() else { return Ok(None) };
     let replaces = |other: &&History| {
-        Cluster::name_in(&other.uid) == Cluster::name_in(&newest.uid)
+        other.name == newest.name
             && (newest.has_mail || !other.has_mail)
             && (newest.began > other.last_seen()
                 || newest.last_seen() > other.last_seen().plus_millis(OUTLIVES_MILLIS))
@@ -122,19 +127,25 @@ pub(super) fn end<'a>(
 /// The ends with the seeker's name, else those that descend from that name, else all if it takes any.
 fn closest<'a>(ends: Vec<&'a History>, lineages: &[Lineage], seeker: Seeker<'_>) -> Vec<&'a History> {
     let has_name = |uid: &str| Cluster::name_in(uid) == seeker.name;
-    let mut family = BTreeSet::new();
-    for lineage in lineages {
-        if has_name(&lineage.predecessor) || family.contains(&lineage.predecessor) {
-            family.insert(&lineage.successor);
-        }
-    }
-    let distance = |end: &History| match (has_name(&end.uid), family.contains(&end.uid)) {
+    let family = descendants(lineages, has_name);
+    let distance = |end: &History| match (end.name == seeker.name, family.contains(&end.uid)) {
         (true, _) => Some(0),
         (false, true) => Some(1),
         (false, false) => seeker.takes_any_name.then_some(2),
     };
     let least = ends.iter().filter_map(|end| distance(end)).min();
     ends.into_iter().filter(|end| least.is_some() && distance(end) == least).collect()
+}
+
+/// The clusters that continue those with such a UID, directly or not.
+fn descendants(lineages: &[Lineage], is_ancestor: impl Fn(&str) -> bool) -> BTreeSet<&String> {
+    let mut all = BTreeSet::new();
+    for lineage in lineages {
+        if is_ancestor(&lineage.predecessor) || all.contains(&lineage.predecessor) {
+            all.insert(&lineage.successor);
+        }
+    }
+    all
 }
 
 /// Whether a cluster with backups, or the seeker, continues this one. A recovery does not end its source, so a source
@@ -171,7 +182,16 @@ mod tests {
     fn ran(short: &str, from: i64, to: i64) -> History {
         let (began, reports) =
             (Timestamp(from * HOUR), vec![Shipped { group: 0, next: 2, through: Timestamp(to * HOUR) }]);
-        History { uid: uid(short), backup: String::new(), backed_up: began, began, has_mail: true, reports }
+        let name = short.split_once('/').unwrap().0.to_owned();
+        History {
+            uid: uid(short),
+            name,
+            backup: String::new(),
+            backed_up: began,
+            began,
+            has_mail: true,
+            reports,
+        }
     }
 
     fn link(from: &str, to: &str, origin: Origin, hour: i64) -> Lineage {
@@ -219,6 +239,8 @@ mod tests {
         check(&[ran("m/a", 0, 12), ran("m/b", 11, 20)], &copied, NEW, Ok(Some("m/b")));
         let elsewhere = [link("m/a", "test/b", Origin::Recovery, 11)];
         check(&[ran("m/a", 0, 20), ran("test/b", 11, 30)], &elsewhere, NEW, Ok(Some("m/a")));
+        let source = Seeker { own: Some(&uid("m/a")), ..NEW };
+        check(&[ran("m/a", 0, 20), ran("test/b", 11, 30)], &elsewhere, source, Ok(None));
     }
 
     #[test]
@@ -239,6 +261,8 @@ mod tests {
         check(&all[..1], &[], Seeker { takes_any_name: false, ..NEW }, Ok(None));
         check(&all[..2], &[], NEW, Err(2));
         check(&all, &[], NEW, Ok(Some("m/c")));
+        let moved = History { name: "m".to_owned(), ..all[1].clone() };
+        check(&[all[0].clone(), moved], &[], Seeker { takes_any_name: false, ..NEW }, Ok(Some("y/b")));
     }
 
     #[test]

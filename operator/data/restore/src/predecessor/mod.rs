@@ -3,6 +3,7 @@
 mod choice;
 
 use quorumail_backup::{Lineage, Repository, RepositoryError, archive::Shipped};
+use quorumail_core::backup_resources;
 
 pub use self::choice::{History, Seeker};
 
@@ -25,12 +26,17 @@ pub struct Successors {
 }
 
 impl Survey {
-    /// Reads the list of backups, the lineages and the progress reports.
-    pub async fn read(repository: &Repository) -> Result<Self, RepositoryError> {
+    /// Reads the list of backups, the lineages and the progress reports. `name` is the seeker's.
+    pub async fn read(repository: &Repository, name: &str) -> Result<Self, RepositoryError> {
         let (listing, lineages) = (repository.list().await?, repository.lineages().await?);
         let mut histories = History::of(&listing.backups);
         for history in &mut histories {
             history.reports = repository.progress_reports(&history.uid).await?;
+            if history.name != name
+                && name_in_backup(repository, &history.backup).await?.as_deref() == Some(name)
+            {
+                name.clone_into(&mut history.name);
+            }
         }
         let damage = listing.unreadable.last().map(|backup| {
             format!("backup {} may be a predecessor's, but cannot be read: {}", backup.id, backup.reason)
@@ -73,4 +79,19 @@ impl Survey {
         }
         Ok(found)
     }
+}
+
+/// The `namespace/name` of the MailCluster among a backup's resources; `None` if it has no readable ones.
+async fn name_in_backup(repository: &Repository, id: &str) -> Result<Option<String>, RepositoryError> {
+    let Ok(id) = id.parse() else { return Ok(None) };
+    let json = match async { repository.resources(&repository.manifest(&id).await?).await }.await {
+        Err(error) if error.is_damage() || matches!(error, RepositoryError::NoBackup(_)) => None,
+        read => read?,
+    };
+    let objects = json.and_then(|json| backup_resources::read(&json).ok()).map(|read| read.objects);
+    let cluster = objects.into_iter().flatten().find(|object| object["kind"] == "MailCluster");
+    Ok(cluster.and_then(|cluster| {
+        let metadata = &cluster["metadata"];
+        Some(format!("{}/{}", metadata["namespace"].as_str()?, metadata["name"].as_str()?))
+    }))
 }
