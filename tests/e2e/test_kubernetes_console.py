@@ -115,7 +115,8 @@ def test_the_restore_form_brings_a_mailbox_back_from_a_backup(helpdesk):
 
     form = {"address": ALICE, "source": "backup/before", "folder": "Minutes"}
     assert f"The restore of {ALICE} has started" in session.post("/restore/backup", form).text
-    mail.wait_for(lambda: "restored to the folder" in session.get("/restore/").visible, within=120, every=1,
+    # A running restore shows its count too, at first 0.
+    mail.wait_for(lambda: "1 messages restored to the folder" in session.get("/restore/").visible, within=120, every=1,
                   what="the result on the page")
     with mail.login(imaps, ALICE, PASSWORD) as client:
         [folder] = [name for name in mail.folders(client)[0] if re.fullmatch("Restored .*/Minutes", name)]

@@ -114,7 +114,7 @@ def test_the_same_files_recover_two_disasters_and_a_second_copy_stays_closed(sit
     # A copy that has never seen production run does not take its place either.
     staging.lose()
     production.wait_for_archive()
-    uid = cluster.get("-n", production.namespace, "mailcluster", "mail")["status"]["clusterUid"]
+    uid = production.cluster.get("-n", production.namespace, "mailcluster", "mail")["status"]["clusterUid"]
     assert uid in production.cli("backup", "predecessor")
     production.lose()
     staging.sync()

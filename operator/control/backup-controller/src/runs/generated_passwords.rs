@@ -6,7 +6,10 @@
 use std::collections::HashMap;
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
-use kube::{Api, Client, ResourceExt as _, api::PostParams};
+use kube::{
+    Api, Client, ResourceExt as _,
+    api::{Patch, PatchParams},
+};
 use quorumail_core::{
     accounts::AccountResources,
     directory::Credential,
@@ -14,7 +17,7 @@ use quorumail_core::{
     names::{FIELD_MANAGER, Key},
     secret_keys::text,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The passwords in a backup's Secrets, by their current namespace and name. Never logged.
 pub(super) struct Passwords(HashMap<Key, String>);
@@ -47,13 +50,15 @@ impl Passwords {
     }
 
     pub(super) async fn restore(self, client: &Client) -> Result<(), kube::Error> {
-        let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         for ((namespace, name), password) in self.0 {
             let api: Api<Secret> = Api::namespaced(client.clone(), &namespace);
             let Some(secret) = api.get_opt(&name).await? else { continue };
             // The resource version lets a concurrent change of the password win.
             if let Ok(Some(secret)) = tokio::task::spawn_blocking(|| with_password(secret, password)).await {
-                api.replace(&name, &params, &secret).await?;
+                let patch =
+                    json!({"metadata": {"resourceVersion": secret.resource_version()}, "data": secret.data});
+                api.patch(&name, &params, &Patch::Merge(patch)).await?;
             }
         }
         Ok(())

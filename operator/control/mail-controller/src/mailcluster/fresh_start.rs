@@ -241,8 +241,8 @@ impl Start {
                 ),
             ),
             Some(Finding::Predecessor { uid, backup, liveness }) if Some(uid) != waived => {
-                let has_run =
-                    known.is_some_and(|known| known.uid == *uid && known.state == PredecessorState::Running);
+                // Under any UID, because production gets a new one with each recovery.
+                let has_run = known.is_some_and(|known| known.state == PredecessorState::Running);
                 let is_confirmed = cluster.annotations().get(CONFIRM_RECOVERY_ANNOTATION) == Some(uid);
                 // A staging copy must not take the place of production during a later outage.
                 let liveness = if has_run && !is_confirmed { &Liveness::Running } else { liveness };

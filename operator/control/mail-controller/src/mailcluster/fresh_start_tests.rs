@@ -67,6 +67,8 @@ fn with_recover_from_only_a_repository_without_a_predecessor_starts_an_empty_clu
 fn a_predecessor_that_was_seen_to_run_is_recovered_only_after_a_confirmation() {
     let staging = |finding| Case { known: "{uid: old, state: Running}", ..case(RECOVERS, finding) };
     assert_eq!(staging(Some(old(Liveness::Lost))).outcome(), "PredecessorRunning Running");
+    let of_successor = Case { known: "{uid: older, state: Running}", ..staging(Some(old(Liveness::Lost))) };
+    assert_eq!(of_successor.outcome(), "PredecessorRunning Running");
     assert_eq!(staging(None).outcome(), "Pending Running");
     assert_eq!(staging(Some(Finding::Nothing)).outcome(), "open");
     let confirmed =
