@@ -172,7 +172,7 @@ mod tests {
         list.members list.status mailbox.access mailbox.archive mailbox.deleted mailbox.move mailbox.moves \
         mailbox.reset mailbox.secure mailbox.shares mailbox.unused mailbox.usage partition.list partition.rebalance \
         init probe quarantine.list queue.list recall report search standby.promote standby.status \
-        backup.pin.list mailbox.keep.list policy.test status support-bundle ticket trace verify volume \
+        backup.pin.list backup.predecessor mailbox.keep.list policy.test status support-bundle ticket trace verify volume \
         collection.list directory.plan mailbox.from-csv migration.plan migration.report migration.run migration.status";
 
     fn names(command: &Command, prefix: &str, found: &mut Vec<String>) {
