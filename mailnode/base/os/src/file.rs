@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io,
+    io::{self, IoSlice},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -37,6 +37,15 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
         size: block.saturating_mul(u64::from(found.blocks())),
         free: block.saturating_mul(u64::from(found.blocks_available())),
     })
+}
+
+/// Writes slices at an offset with one call, pwritev(2), and returns the number of bytes written.
+///
+/// # Errors
+/// Any I/O error.
+pub fn write_vectored_at(file: &File, slices: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
+    let offset = offset.try_into().map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
+    Ok(nix::sys::uio::pwritev(file, slices, offset)?)
 }
 
 /// Checks that the effective user has `rights` on `path`.

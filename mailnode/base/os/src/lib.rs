@@ -24,7 +24,7 @@ mod socket;
 pub use cgroup::cgroup_limit;
 pub use file::{
     DiskSpace, check_access, disk_space, evict_cached, prefetch_first_page, reserve, sync_batch,
-    watch_event_path,
+    watch_event_path, write_vectored_at,
 };
 pub use process::{
     disable_huge_pages, lower_thread_priority, open_file_count, raise_low_open_file_limit,

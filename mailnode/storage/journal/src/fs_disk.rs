@@ -2,13 +2,13 @@
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
-    io::{self, IoSlice, Seek, SeekFrom, Write},
+    io::{self, IoSlice},
     os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
-use quorumail_os::reserve;
+use quorumail_os::{reserve, write_vectored_at};
 
 use crate::disk::{DirLock, Disk, DiskFile};
 
@@ -138,20 +138,21 @@ impl DiskFile for FsFile {
         self.0.read_exact_at(into, offset)
     }
 
-    fn write_at(&self, slices: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
-        let mut file = &self.0;
-        file.seek(SeekFrom::Start(offset))?;
+    fn write_at(&self, slices: &mut [IoSlice<'_>], mut offset: u64) -> io::Result<()> {
         let mut rest = slices;
         while !rest.is_empty() {
             let some = &rest[..rest.len().min(MAX_SLICES)];
-            match file.write_vectored(some) {
+            match write_vectored_at(&self.0, some, offset) {
                 // Nothing but empty slices were left.
                 Ok(0) if some.iter().all(|slice| slice.is_empty()) => {
                     let passed = some.len();
                     rest = &mut rest[passed..];
                 }
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => IoSlice::advance_slices(&mut rest, written),
+                Ok(written) => {
+                    IoSlice::advance_slices(&mut rest, written);
+                    offset += written as u64;
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
@@ -176,6 +177,18 @@ impl DiskFile for FsFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn more_slices_than_one_call_takes_are_written_in_place() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = FsDisk::open(dir.path()).unwrap().create("file", 8).unwrap();
+        let bytes: Vec<u8> = (1..=251).cycle().take(5 * MAX_SLICES).collect();
+        let mut slices: Vec<_> = bytes.chunks(2).map(IoSlice::new).collect();
+
+        file.write_at(&mut slices, 3).unwrap();
+
+        assert_eq!(fs::read(dir.path().join("file")).unwrap(), [vec![0; 3], bytes].concat());
+    }
 
     #[test]
     fn a_dropped_lock_is_free_although_a_child_process_shares_its_file() {

@@ -68,6 +68,8 @@ struct State {
     awaited: usize,
     /// Set while the writer waits for so many awaited records; it is not woken for fewer.
     target: Option<usize>,
+    /// Set while the writer waits without a timeout, after [`UNSYNCED_DELAY`] without any record.
+    is_asleep: bool,
     /// Payloads that are not yet known to be on disk, by segment and offset.
     pending: HashMap<(u64, u64), Vec<Bytes>>,
     pending_bytes: u64,
@@ -97,6 +99,7 @@ impl Queue {
             waiting: 0,
             awaited: 0,
             target: None,
+            is_asleep: false,
             pending: HashMap::new(),
             pending_bytes: 0,
             blocked: 0,
@@ -147,8 +150,8 @@ impl Queue {
             state.awaited += positions.len();
             state.target.is_none_or(|target| state.awaited >= target)
         } else {
-            // The writer sleeps without a timeout while the queue is empty. Wake it to start the timeout.
-            state.target.is_none() && state.entries.len() == positions.len()
+            // Any other wait of the writer has a timeout already.
+            state.is_asleep
         };
         if wakes {
             self.work.notify_one();
@@ -180,11 +183,15 @@ impl Queue {
     pub(crate) fn wait(&self) -> bool {
         let mut state = self.state.lock();
         while state.waiting == 0 && state.blocked == 0 && !state.closing {
-            if state.entries.is_empty() {
-                self.work.wait(&mut state);
-            } else if self.work.wait_for(&mut state, UNSYNCED_DELAY).timed_out() {
+            if !self.work.wait_for(&mut state, UNSYNCED_DELAY).timed_out() {
+                continue;
+            }
+            if !state.entries.is_empty() || state.closing {
                 break;
             }
+            state.is_asleep = true;
+            self.work.wait(&mut state);
+            state.is_asleep = false;
         }
         !(state.entries.is_empty() && state.closing)
     }

@@ -161,6 +161,22 @@ fn unsynced_records_ride_with_the_next_batch_or_are_written_soon() {
 }
 
 #[test]
+fn an_unsynced_record_is_written_after_a_long_pause_too() {
+    let dir = TempDir::new().unwrap();
+    let journal = open(&small(&dir));
+    // Longer than the writer waits with a timeout.
+    thread::sleep(Duration::from_millis(1300));
+
+    journal.append_unsynced(vec![record(1, b"late")]);
+
+    let begin = Instant::now();
+    while journal.pending_bytes() > 0 {
+        assert!(begin.elapsed() < Duration::from_secs(10), "an unsynced record was never written");
+        thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
 fn dropping_the_last_handle_writes_what_is_queued() {
     let dir = TempDir::new().unwrap();
     let options = small(&dir);
