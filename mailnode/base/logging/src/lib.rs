@@ -2,6 +2,7 @@
 //! somebody who does not read them knows that there is something to read.
 
 mod errors;
+mod output;
 mod repeats;
 mod warnings;
 
@@ -17,6 +18,7 @@ use tracing_subscriber::{
 
 pub use crate::{
     errors::{LoggedError, logged_errors},
+    output::in_one_write,
     warnings::{LoggedWarning, logged_warnings},
 };
 
@@ -83,7 +85,7 @@ pub fn start(otherwise: &str) {
         .ok()
         .and_then(|directives| EnvFilter::try_new(expand_split_crates(&directives)).ok())
         .unwrap_or_else(|| EnvFilter::new(otherwise));
-    let lines = tracing_subscriber::fmt::layer().json().with_writer(io::stderr);
+    let lines = tracing_subscriber::fmt::layer().json().with_writer(|| output::Output(io::stderr()));
     Spans::default().with(filter).with(repeats::Repeats::default()).with(lines).with(Count).init();
 }
 

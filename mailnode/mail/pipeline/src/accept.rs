@@ -96,7 +96,7 @@ impl Pipeline {
                 Ok(()) => self.check_and_store(request, &mut arrival).await,
                 Err(rejection) => Err(rejection),
             };
-            arrival.record(&result);
+            quorumail_logging::in_one_write(|| arrival.record(&result));
             result
         })
     }
