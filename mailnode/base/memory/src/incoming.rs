@@ -61,6 +61,13 @@ impl Incoming {
         &self.buffer
     }
 
+    /// Sizes the buffer for the first `bytes` of the message, within the [`ALLOWANCE`]. Does nothing once it has begun.
+    pub fn expect_about(&mut self, bytes: usize) {
+        if self.is_empty() && !self.discarded {
+            self.buffer.reserve_exact(bytes.min(ALLOWANCE));
+        }
+    }
+
     /// Appends to the message.
     pub fn extend(&mut self, bytes: &[u8]) {
         self.len += bytes.len();

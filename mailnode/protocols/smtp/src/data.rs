@@ -101,10 +101,14 @@ impl Scanner {
 
     /// Consumes octets. Returns how many, and the end if it was among them.
     pub(crate) fn feed(&mut self, input: &[u8]) -> (usize, Option<End>) {
+        self.body.expect_about(input.len());
         let mut used = 0;
         while let Some(&octet) = input.get(used) {
             let rest = &input[used..];
-            let run = rest.iter().position(|b| matches!(b, b'\r' | b'\n' | 0)).unwrap_or(rest.len());
+            let run = match octet {
+                b'\r' | b'\n' | 0 => 0,
+                _ => memchr::memchr3(b'\r', b'\n', 0, rest).unwrap_or(rest.len()),
+            };
             used += run.max(1);
             self.seen += run.max(1);
             match octet {
