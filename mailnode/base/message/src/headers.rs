@@ -146,6 +146,24 @@ pub(crate) fn prepend_octets(top: &[u8], message: &[u8]) -> Bytes {
     [top, gap, message].concat().into()
 }
 
+/// The message with whole fields inserted at `offset`, which is the start or the end of a field. Its buffer is reused
+/// if nothing else refers to it.
+pub fn insert(message: Bytes, offset: usize, fields: &str) -> Bytes {
+    if fields.is_empty() {
+        return message;
+    }
+    if !message.is_unique() {
+        return [&message[..offset], fields.as_bytes(), &message[offset..]].concat().into();
+    }
+    let (len, end) = (message.len(), offset + fields.len());
+    let mut buffer = Vec::from(message);
+    buffer.reserve_exact(fields.len());
+    buffer.resize(len + fields.len(), 0);
+    buffer.copy_within(offset..len, end);
+    buffer[offset..end].copy_from_slice(fields.as_bytes());
+    buffer.into()
+}
+
 /// The message without its Bcc and Resent-Bcc fields (RFC 5322 3.6.3). All other octets are unchanged.
 pub fn without_bcc(message: &Bytes) -> Bytes {
     without_fields(message, |field| field.is("Bcc") || field.is("Resent-Bcc"))
@@ -235,6 +253,15 @@ mod tests {
         let sent_on = prepend(&delivered_to(&alice), b"Subject: hi\r\n\r\nDelivered-To: bob@example.org\r\n");
         assert!(was_delivered_to(&sent_on, &"alice@Example.org".parse().unwrap()));
         assert!(!was_delivered_to(&sent_on, &bob));
+    }
+
+    #[test]
+    fn inserted_fields_do_not_change_the_message_for_its_other_holders() {
+        let message = Bytes::from(b"A: 1\r\nC: 3\r\n\r\ntext".to_vec());
+        let expected = "A: 1\r\nB: 2\r\nC: 3\r\n\r\ntext";
+        assert_eq!(insert(message.clone(), 6, "B: 2\r\n"), expected);
+        assert_eq!(message, "A: 1\r\nC: 3\r\n\r\ntext");
+        assert_eq!(insert(message, 6, "B: 2\r\n"), expected);
     }
 
     #[test]

@@ -323,7 +323,7 @@ impl Pipeline {
         }
         let body = headers::prepend(&trace, body);
         let signatures = self.signatures(envelope, &body, at).await;
-        headers::prepend(&format!("{above}{signatures}"), &body)
+        headers::insert(body, 0, &format!("{above}{signatures}"))
     }
 
     /// DKIM signatures on mail that was submitted by one of our own people: what is queued is signed, so that every attempt

@@ -110,7 +110,8 @@ pub(crate) async fn deliver(
     // Before scripts can edit the message.
     let proof = redirect::delivery_proof(groups, delivery.mailbox.id, &delivery.message).await;
     fields.push_str(&proof);
-    delivery.message = with_verdict_fields(&delivery.message, &delivery.decision, &fields);
+    delivery.message =
+        with_verdict_fields(std::mem::take(&mut delivery.message), &delivery.decision, &fields);
     let delivered = deliver_marked(groups, metrics, delivery, outbox, timeout).await?;
     if let (Delivered::Stored(_), Some(sender)) = (&delivered, sender) {
         Box::pin(sender.remember()).await;
@@ -218,18 +219,14 @@ fn record(
 }
 
 /// Adds this recipient's results below the [`delivery_fields`]. Unlike a changed subject, they break no DKIM signature.
-fn with_verdict_fields(message: &Bytes, decision: &Decision, marks: &str) -> Bytes {
-    let score = decision.score.filter(|_| !Assessment::of_message(message).filter_scores.is_empty());
+fn with_verdict_fields(message: Bytes, decision: &Decision, marks: &str) -> Bytes {
+    let score = decision.score.filter(|_| !Assessment::of_message(&message).filter_scores.is_empty());
     let is_spam = decision.verdict != Verdict::Deliver;
     let mut fields = score.map(|score| spam_fields(score.points(), is_spam)).unwrap_or_default();
     fields.push_str(marks);
-    if fields.is_empty() {
-        return message.clone();
-    }
-    let last = headers::fields(message).position(|field| field.is("Delivered-To")).unwrap_or_default();
-    let (top, rest) =
-        message.split_at(headers::fields(message).take(last + 1).map(|field| field.raw.len()).sum());
-    [top, fields.as_bytes(), rest].concat().into()
+    let last = headers::fields(&message).position(|field| field.is("Delivered-To")).unwrap_or_default();
+    let offset = headers::fields(&message).take(last + 1).map(|field| field.raw.len()).sum();
+    headers::insert(message, offset, &fields)
 }
 
 /// Stores a copy where the verdict says.

@@ -114,7 +114,9 @@ fn digest(message: &[u8]) -> blake3::Hash {
 /// A hasher that has read the covered fields, and is ready for the body.
 pub(crate) fn hash_fields(message: &[u8]) -> blake3::Hasher {
     let mut fields: Vec<_> = headers::fields(message).filter(is_covered).collect();
-    fields.sort_by_cached_key(|field| field.name.to_ascii_lowercase());
+    fields.sort_by(|a, b| {
+        a.name.iter().map(u8::to_ascii_lowercase).cmp(b.name.iter().map(u8::to_ascii_lowercase))
+    });
     let mut hasher = blake3::Hasher::new();
     let mut sink = |bytes: &[u8]| {
         hasher.update(bytes);
