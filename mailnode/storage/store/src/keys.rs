@@ -312,6 +312,15 @@ pub(crate) fn in_space(space: u32, key: &[u8]) -> Vec<u8> {
     out
 }
 
+/// Calls `read` with what [`in_space`] returns, without an allocation for a key of the usual length.
+pub(crate) fn with_space<T>(space: u32, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> T {
+    let mut buffer = [0_u8; 64];
+    let Some(whole) = buffer.get_mut(..4 + key.len()) else { return read(&in_space(space, key)) };
+    whole[..4].copy_from_slice(&space.to_be_bytes());
+    whole[4..].copy_from_slice(key);
+    read(whole)
+}
+
 /// The first key after all that start with `prefix`.
 pub(crate) fn after(prefix: &[u8]) -> Vec<u8> {
     let mut out = prefix.to_vec();

@@ -12,7 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     BodyHash, BodyId, BodyRef, StoreError,
     body_store::{body_hashes, live::LiveChange, repair::Reads},
-    database::txn::{Txn, View},
+    database::{
+        records,
+        txn::{Txn, View},
+    },
     error::Stop,
     keys,
 };
@@ -77,7 +80,11 @@ impl Arrived {
 
 impl BodyState {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let prefix = self.hash.map_or_else(Vec::new, |hash| [&[HASHED][..], &hash.0].concat());
+        let mut prefix = Vec::with_capacity(records::USUAL_BYTES);
+        if let Some(hash) = self.hash {
+            prefix.push(HASHED);
+            prefix.extend_from_slice(&hash.0);
+        }
         postcard::to_extend(self, prefix).expect("the state of a body holds no type that postcard refuses")
     }
 

@@ -10,8 +10,12 @@ use crate::{
     mailboxes::{flags::FlagSet, save_date::SaveDate},
 };
 
+/// Most encoded values fit into this many bytes.
+pub(crate) const USUAL_BYTES: usize = 64;
+
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("values of the index hold no type that postcard refuses")
+    postcard::to_extend(value, Vec::with_capacity(USUAL_BYTES))
+        .expect("values of the index hold no type that postcard refuses")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError> {

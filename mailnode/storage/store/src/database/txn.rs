@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    ops::{ControlFlow, RangeInclusive},
+    ops::{ControlFlow, Range, RangeInclusive},
 };
 
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use crate::{
     },
     delivery::queue::QueueChange,
     directory::view::DirectoryChange,
-    keys::{after, in_space, is_local},
+    keys::{after, in_space, is_local, with_space},
     store::Change,
 };
 
@@ -27,6 +27,9 @@ pub(crate) type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, S
 
 /// From this many UIDs on, a scan reads columns.
 const COLUMNS_FROM: u32 = 48;
+/// The writes of a usual command, and the bytes of their keys.
+const USUAL_WRITES: usize = 16;
+const USUAL_KEY_BYTES: usize = 512;
 
 /// A readable state: a snapshot, or a transaction in progress.
 pub(crate) trait View {
@@ -125,7 +128,7 @@ impl View for SnapshotView<'_> {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
-        self.snapshot.get(&in_space(self.space, key))
+        with_space(self.space, key, |key| self.snapshot.get(key))
     }
 
     fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), StoreError> {
@@ -170,7 +173,9 @@ pub(crate) struct Txn<'a> {
     pub(crate) is_sealed: Option<bool>,
     writes: BTreeMap<Vec<u8>, Option<Value>>,
     pub(crate) effects: Effects,
-    undo: Vec<(Vec<u8>, Option<Option<Value>>)>,
+    /// For each write since the mark: its key, as a range of `undo_keys`, and what `writes` had before.
+    undo: Vec<(Range<usize>, Option<Option<Value>>)>,
+    undo_keys: Vec<u8>,
     marks: [usize; 6],
 }
 
@@ -186,7 +191,8 @@ impl<'a> Txn<'a> {
             is_sealed: None,
             writes: BTreeMap::new(),
             effects: Effects::default(),
-            undo: Vec::new(),
+            undo: Vec::with_capacity(USUAL_WRITES),
+            undo_keys: Vec::with_capacity(USUAL_KEY_BYTES),
             marks: [0; 6],
         }
     }
@@ -194,6 +200,7 @@ impl<'a> Txn<'a> {
     /// Starts a command: [`Txn::roll_back`] returns to this point.
     pub(crate) fn mark(&mut self) {
         self.undo.clear();
+        self.undo_keys.clear();
         let Effects { changes, directory, queue, bodies, dropped_early, deleted_drafts } = &self.effects;
         self.marks = [
             changes.len(),
@@ -208,9 +215,10 @@ impl<'a> Txn<'a> {
     /// Undoes everything since [`Txn::mark`].
     pub(crate) fn roll_back(&mut self) {
         while let Some((key, before)) = self.undo.pop() {
+            let key = &self.undo_keys[key];
             match before {
-                Some(value) => self.writes.insert(key, value),
-                None => self.writes.remove(&key),
+                Some(value) => self.writes.insert(key.to_vec(), value),
+                None => self.writes.remove(key),
             };
         }
         self.effects.changes.truncate(self.marks[0]);
@@ -223,7 +231,7 @@ impl<'a> Txn<'a> {
 
     /// The keys written since [`Txn::mark`], possibly more than once each.
     pub(crate) fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.undo.iter().map(|(key, _)| key.as_slice())
+        self.undo.iter().map(|(key, _)| &self.undo_keys[key.clone()])
     }
 
     pub(crate) fn put(&mut self, key: Vec<u8>, value: impl Into<Value>) {
@@ -235,8 +243,10 @@ impl<'a> Txn<'a> {
     }
 
     fn write(&mut self, key: Vec<u8>, value: Option<Value>) {
-        let before = self.writes.insert(key.clone(), value);
-        self.undo.push((key, before));
+        let start = self.undo_keys.len();
+        self.undo_keys.extend_from_slice(&key);
+        let before = self.writes.insert(key, value);
+        self.undo.push((start..self.undo_keys.len(), before));
     }
 
     /// The first key from `from` on with this prefix that the transaction has written, unless it was removed.
@@ -274,7 +284,7 @@ impl View for Txn<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match self.writes.get(key) {
             Some(value) => Ok(value.clone()),
-            None => self.index.get(&in_space(self.space, key)),
+            None => with_space(self.space, key, |key| self.index.get(key)),
         }
     }
 
