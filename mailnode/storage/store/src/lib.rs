@@ -51,6 +51,7 @@ pub use copies::backup_moves::MovePair;
 pub use copies::claims::BodyClaimer;
 pub use copies::export::{Export, ExportVisit, ExportedBody, ExportedMessage};
 pub use copies::snapshot::{SNAPSHOT_FORMAT, SnapshotReader, SnapshotWriter};
+pub use database::counts::IndexOperations;
 #[cfg(feature = "simulation")]
 pub use database::memory::MemoryIndex;
 pub use database::recovery::DEFAULT_INDEX_CACHE;

@@ -19,6 +19,7 @@ use crate::database::memory::{self, MemoryIndex};
 use crate::{
     StoreError,
     database::{
+        counts::Counts,
         faults::Faults,
         index_cache::{self, Column, IndexCache},
         recovery,
@@ -130,9 +131,20 @@ impl Index {
         }
     }
 
+    /// `None` for an index in memory.
+    pub(crate) fn counts(&self) -> Option<&Counts> {
+        match &self.0 {
+            Form::Disk(disk) => Some(&disk.cache.counts),
+            #[cfg(feature = "simulation")]
+            Form::Memory(_) => None,
+        }
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match &self.0 {
-            Form::Disk(disk) => disk.faults.read(disk.cache.record(key, || disk.keyspace.get(key))),
+            Form::Disk(disk) => {
+                disk.faults.read(disk.cache.record(key, disk.cache.written(), || disk.keyspace.get(key)))
+            }
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Ok(memory.get(key)),
         }
@@ -141,6 +153,7 @@ impl Index {
     pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
         match &self.0 {
             Form::Disk(disk) => {
+                disk.cache.counts.read();
                 Iter(IterForm::Disk(disk.latest().0.range(&disk.keyspace, range), Arc::clone(&disk.faults)))
             }
             #[cfg(feature = "simulation")]
@@ -181,6 +194,7 @@ impl Index {
 
 impl Disk {
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        self.cache.counts.wrote(batch.0.len());
         let mut writes = self.database.batch();
         let (mut stamps, mut records) = (Vec::new(), Vec::new());
         for (key, value) in batch.0 {
@@ -257,8 +271,8 @@ impl Snapshot<'_> {
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match &self.0 {
-            SnapshotForm::Disk(keyspace, (snapshot, _), _, faults) => {
-                faults.read(snapshot.get(&**keyspace, key))
+            SnapshotForm::Disk(keyspace, (snapshot, seen), cache, faults) => {
+                faults.read(cache.record(key, *seen, || snapshot.get(&**keyspace, key)))
             }
             #[cfg(feature = "simulation")]
             SnapshotForm::Memory(snapshot) => Ok(snapshot.get(key)),
@@ -267,7 +281,8 @@ impl Snapshot<'_> {
 
     pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
         match &self.0 {
-            SnapshotForm::Disk(keyspace, (snapshot, _), _, faults) => {
+            SnapshotForm::Disk(keyspace, (snapshot, _), cache, faults) => {
+                cache.counts.read();
                 Iter(IterForm::Disk(snapshot.range(&**keyspace, range), Arc::clone(faults)))
             }
             #[cfg(feature = "simulation")]
@@ -311,6 +326,39 @@ mod tests {
     const KEYS: u8 = 50;
     const BATCHES: u64 = 800;
     const VALUE_BYTES: usize = 8 << 10;
+
+    #[test]
+    fn a_snapshot_gets_a_cached_record_only_as_it_was_then() {
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
+        let key = keys::in_space(1, &[keys::HEAD, 7]);
+        let mut snapshots = vec![(index.snapshot(), None)];
+        for value in [Some(Value::from("one")), Some(Value::from("two")), None, Some(Value::from("three"))] {
+            index.commit(Batch(vec![(key.clone(), value.clone())])).unwrap();
+            snapshots.push((index.snapshot(), value.clone()));
+            for (snapshot, expected) in &snapshots {
+                assert_eq!(snapshot.get(&key).unwrap(), *expected);
+                assert_eq!(index.get(&key).unwrap(), value);
+            }
+        }
+    }
+
+    #[test]
+    fn a_value_that_was_replaced_while_it_was_read_is_not_cached() {
+        let cache = IndexCache::new(1 << 20);
+        let key = keys::in_space(1, &[keys::HEAD, 7]);
+        let stamps = [cache.stamp_of(&key).unwrap()];
+        let overtaken = cache.record(&key, 0, || {
+            cache.write(&stamps, || Ok(())).unwrap();
+            Ok(Some(Value::from("new")))
+        });
+        assert_eq!(overtaken.unwrap(), Some(Value::from("new")));
+
+        // What a snapshot has loaded just before that batch.
+        stamps[0].store(0, Ordering::SeqCst);
+
+        assert_eq!(cache.record(&key, 0, || Ok(None)).unwrap(), None);
+    }
 
     #[test]
     fn who_reads_while_batches_are_committed_and_tables_are_written_sees_whole_batches() {

@@ -17,7 +17,7 @@ use fjall::UserValue;
 use parking_lot::Mutex;
 use quick_cache::{Weighter, unsync::Cache};
 
-use crate::{StoreError, keys};
+use crate::{StoreError, database::counts::Counts, keys};
 
 /// The table of the email index that has columns, one for each first byte of an id.
 pub(crate) const EMAIL_TABLE: u8 = 4;
@@ -97,15 +97,16 @@ pub(crate) struct IndexCache {
     written: AtomicU64,
     records: Entries<Option<UserValue>>,
     columns: Entries<Arc<Column>>,
+    pub(crate) counts: Counts,
 }
 
-/// Whether a key, with its space, is of a kind that most commands of a mailbox read.
+/// Whether a key, with its space, is of a kind that most commands or queries of a mailbox read.
 pub(crate) fn is_cached_record(key: &[u8]) -> bool {
     use keys::{DEMOTION, DESK_RECORD, EMAIL_HISTORY, FOLDER, FOLDER_NAME, HEAD, PROPOSER, RESIDENCE};
     matches!(
         key.get(4),
         Some(&(HEAD | FOLDER | FOLDER_NAME | RESIDENCE | EMAIL_HISTORY | DESK_RECORD | DEMOTION | PROPOSER))
-    )
+    ) || key.strip_prefix(&keys::ROOT.to_be_bytes()).is_some_and(|key| key.first() == Some(&keys::ROOT_GROUP))
 }
 
 /// Whether keys of this kind, which end with a UID, may be read in columns.
@@ -121,6 +122,7 @@ impl IndexCache {
             written: AtomicU64::new(0),
             records: Entries::new(bytes / 8, 256),
             columns: Entries::new(bytes - bytes / 8, 8192),
+            counts: Counts::default(),
         }
     }
 
@@ -166,21 +168,30 @@ impl IndexCache {
         }
     }
 
-    /// The latest value of a key.
+    /// The number of the last batch that has been written.
+    pub(crate) fn written(&self) -> u64 {
+        self.written.load(SeqCst)
+    }
+
+    /// The value of a key, for a reader that sees at least the batches up to `seen`.
     pub(crate) fn record(
         &self,
         key: &[u8],
+        seen: u64,
         read: impl FnOnce() -> fjall::Result<Option<UserValue>>,
     ) -> Result<Option<UserValue>, StoreError> {
-        let stamp = is_cached_record(key).then(|| self.stamp(key).load(SeqCst));
-        let Some(stamp) = stamp.filter(|stamp| *stamp <= self.written.load(SeqCst)) else {
-            return Ok(read()?);
-        };
-        if let Some(value) = self.records.get(key, stamp) {
+        let stamp =
+            is_cached_record(key).then(|| self.stamp(key).load(SeqCst)).filter(|stamp| *stamp <= seen);
+        if let Some(value) = stamp.and_then(|stamp| self.records.get(key, stamp)) {
+            self.counts.cached_read();
             return Ok(value);
         }
+        self.counts.read();
         let value = read()?;
-        self.keep_record(key.to_vec(), value.as_deref(), stamp);
+        // If the stamp has changed, the value may be that of a later batch, which older snapshots must not see.
+        if let Some(stamp) = stamp.filter(|stamp| *stamp == self.stamp(key).load(SeqCst)) {
+            self.keep_record(key.to_vec(), value.as_deref(), stamp);
+        }
         Ok(value)
     }
 

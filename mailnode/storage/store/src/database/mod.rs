@@ -2,6 +2,7 @@
 //! layout of the keys is in [`crate::keys`].
 
 pub(crate) mod columns;
+pub(crate) mod counts;
 pub(crate) mod faults;
 pub(crate) mod index;
 pub(crate) mod index_cache;
