@@ -7,6 +7,7 @@ mod bad_index;
 mod bad_input;
 mod cluster;
 mod corruption;
+mod delivery_cost;
 mod demotion;
 #[cfg(target_os = "linux")] // Fills /dev/shm.
 mod disk;

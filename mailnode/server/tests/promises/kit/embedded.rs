@@ -19,7 +19,13 @@ pub struct EmbeddedNode {
 
 impl EmbeddedNode {
     pub async fn start(partitions: u32) -> Self {
+        Self::start_after(partitions, |_| {}).await
+    }
+
+    /// The same after `prepare`, which may add files.
+    pub async fn start_after(partitions: u32, prepare: impl FnOnce(&Cluster)) -> Self {
         let cluster = Cluster::prepare(tempfile::tempdir().unwrap(), 1);
+        prepare(&cluster);
         fs::write(cluster.config_path(0), cluster.config(0, partitions, "")).unwrap();
         let config = Arc::new(Config::load(&cluster.config_path(0), Some(0)).unwrap());
         let node = Node::start(Arc::clone(&config)).await.unwrap();
