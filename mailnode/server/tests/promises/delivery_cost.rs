@@ -3,14 +3,14 @@
 //! Timers and background work only ever add to a count, so each count is the lowest among many deliveries. The test
 //! prints them. Lower a limit when its count falls, and raise one only for work that every message needs.
 
-use std::{env, fs, process::Command};
+use std::{env, fs, process::Command, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorumail_server::config::Port;
 use quorumail_store::{GROUPS_LEVEL, Store};
 use tikv_jemalloc_ctl::stats_print::{Options, stats_print};
 
-use crate::kit::{Cluster, clients::Smtp, embedded::EmbeddedNode};
+use crate::kit::{Cluster, PATIENCE, clients::Smtp, embedded::EmbeddedNode};
 
 /// Includes those of the test's client. Keep it 2 % above the count, which varies with the order of the tasks.
 const MAX_ALLOCATIONS: u64 = 600;
@@ -33,7 +33,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[test]
 fn one_delivery_stays_within_its_allocations_and_index_operations() {
     if env::var(ALLOCATOR_OPTIONS).as_deref() != Ok(EXACT_COUNTS) {
-        return rerun_alone("delivery_cost::one_delivery_stays_within_its_allocations_and_index_operations");
+        let name = "delivery_cost::one_delivery_stays_within_its_allocations_and_index_operations";
+        println!("{}", rerun_alone(name));
+        return;
     }
     quorumail_logging::start("info,openraft=warn");
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -53,8 +55,8 @@ fn one_delivery_stays_within_its_allocations_and_index_operations() {
     }
 }
 
-/// Runs a test in a process that does nothing else, and whose allocator counts exactly.
-fn rerun_alone(test: &str) {
+/// Runs a test in a process that does nothing else, and whose allocator counts exactly. Returns what it printed.
+fn rerun_alone(test: &str) -> String {
     let output = Command::new(env::current_exe().unwrap())
         .args(["--exact", test, "--nocapture"])
         .env(ALLOCATOR_OPTIONS, EXACT_COUNTS)
@@ -63,7 +65,7 @@ fn rerun_alone(test: &str) {
         .unwrap();
     let (printed, log) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && printed.contains("counted"), "{log}\n{printed}");
-    println!("{printed}");
+    printed.into_owned()
 }
 
 async fn lowest_counts() -> [u64; 4] {
@@ -74,7 +76,13 @@ async fn lowest_counts() -> [u64; 4] {
     let node = EmbeddedNode::start_after(1, add_key).await;
     node.cluster.accounts(0, &["alice"]).await;
     let groups = &node.mailboxes.groups;
-    assert!(groups.consensus.level() >= GROUPS_LEVEL && !groups.keyring.keys().is_empty());
+    assert!(!groups.keyring.keys().is_empty());
+    let level_is_reached = async {
+        while groups.consensus.level() < GROUPS_LEVEL {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, level_is_reached).await.unwrap();
     let mut smtp = Smtp::connect(node.cluster.address(0, Port::SmtpMx)).await.unwrap();
     let mut lowest = [u64::MAX; 4];
     for number in 0..DELIVERIES {
