@@ -22,6 +22,7 @@ use quorumail_imap::{
     Backend, Body, Changes, CommandFuture, DIGEST_VERSION, Digest, Failure, FlagChange, Flags, Folder, Found,
     LoginFailure, Mailbox, Message, Millis, Octets, Selection, Since, SpecialUse, Stored, UidSet,
 };
+use quorumail_listener::pipelining::ReadScope;
 use quorumail_memory::Budget;
 use quorumail_opaque::async_impl;
 use quorumail_store::{Flag, FoundMessage, MessageMeta, ModSeq, StoreFlags, Timestamp, Uid};
@@ -204,6 +205,10 @@ impl Mailbox for OpenMailbox {
 
     fn scope<'a>(&self, command: CommandFuture<'a>) -> CommandFuture<'a> {
         Box::pin(quorumail_access::read_scope::run(command))
+    }
+
+    fn read_scope(&self) -> Option<Arc<dyn ReadScope>> {
+        Some(crate::read_scope::begin())
     }
 
     fn caches_layout(&self) -> bool {

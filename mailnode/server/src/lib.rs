@@ -15,6 +15,7 @@ mod memory;
 pub mod metrics;
 pub mod node;
 mod portal;
+mod read_scope;
 mod rebuild;
 mod recovery;
 mod reports;

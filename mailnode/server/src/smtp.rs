@@ -5,6 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use bytes::Bytes;
 use quorumail_access::auth::{self, Authenticator, Purpose};
 use quorumail_events::{Client, Refused};
+use quorumail_listener::pipelining::ReadScope;
 use quorumail_message::{Address, MailParameters};
 use quorumail_opaque::async_impl;
 use quorumail_pipeline::{AcceptRequest, Accepted, Inbound, Origin, Pipeline, Rejection};
@@ -82,6 +83,10 @@ impl Backend for SmtpAdapter {
         }
         let inbound = Inbound { remote: client.remote, helo: client.helo, reverse_path: sender };
         self.pipeline.check_inbound_sender(inbound).map_err(reject)
+    }
+
+    fn read_scope(&self) -> Option<Arc<dyn ReadScope>> {
+        Some(crate::read_scope::begin())
     }
 
     async fn recipient_from(

@@ -235,6 +235,17 @@ impl Groups {
         })
     }
 
+    /// Like [`Groups::directory_is_current`], but within a [`read_scope`] only for what was acknowledged before the scope
+    /// began, and for its own writes. That suffices to check a request, but not to look up what a partition refers to.
+    pub async fn confirm_directory(&self) -> Result<(), QueryFailure> {
+        let before = read_scope::confirmation(DIRECTORY).unwrap_or_default();
+        if !before.is_caught_up {
+            self.directory_is_current().await?;
+            read_scope::caught_up(DIRECTORY, before);
+        }
+        Ok(())
+    }
+
     /// Whether a starting node need not wait for the directory: its replica is current, or has stopped at a command. A
     /// node that waited for a stopped one would never be ready, and block the update that fixes it.
     pub async fn directory_is_current_or_stopped(&self) -> bool {
@@ -362,9 +373,10 @@ impl Groups {
         command: Bytes,
         within: Duration,
     ) -> Result<Applied, CommandFailure> {
-        let answer = self.consensus.propose(group, command, within).await;
-        read_scope::expire(group);
-        let answer = answer.map_err(unavailable)?;
+        let before = read_scope::confirmation(group).unwrap_or_default();
+        let answer = self.consensus.propose_confirming(group, command, within).await;
+        read_scope::wrote(group, before, answer.as_ref().ok().and_then(|(_, point)| *point));
+        let (answer, _) = answer.map_err(unavailable)?;
         let outcome =
             decode_outcome(&answer).map_err(|error| CommandFailure::Unavailable(error.to_string()))?;
         match outcome {

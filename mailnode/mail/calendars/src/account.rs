@@ -104,7 +104,7 @@ impl Account {
 
     /// The user's own collections, and then those that others share, also if they are hidden.
     pub async fn collections(&self) -> Result<Vec<Collection>, Error> {
-        self.groups.directory_is_current().await.map_err(|_| Error::Unavailable)?;
+        self.groups.confirm_directory().await.map_err(|_| Error::Unavailable)?;
         let mut owners = crate::sharing_with(&self.groups.directory(), &self.user);
         owners.truncate(MAX_OWNERS);
         owners.insert(0, Arc::clone(&self.user));
@@ -117,7 +117,7 @@ impl Account {
     /// A right that was revoked on any node must not be used on this one.
     async fn refresh_grants(&self, owner: &MailboxRecord) -> Result<(), Error> {
         if owner.id != self.user.id {
-            self.groups.directory_is_current().await.map_err(|_| Error::Unavailable)?;
+            self.groups.confirm_directory().await.map_err(|_| Error::Unavailable)?;
         }
         Ok(())
     }

@@ -76,7 +76,7 @@ impl Pipeline {
         };
         if !is_taken {
             // A refusal is for good, and the replica here may lag behind: look again in the current directory.
-            self.groups.directory_is_current().await.map_err(|error| {
+            self.groups.confirm_directory().await.map_err(|error| {
                 tracing::warn!(%error, "temporary directory lookup failure");
                 unavailable()
             })?;

@@ -22,6 +22,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use quorumail_listener::pipelining::ReadScope;
 use quorumail_memory::Budget;
 
 pub use self::acl::{ALL_RIGHTS, Acl, USERS_NAMESPACE};
@@ -311,6 +312,10 @@ pub trait Mailbox: Send + Sync + 'static {
     /// began, and its own changes.
     fn scope<'a>(&self, command: CommandFuture<'a>) -> CommandFuture<'a> {
         command
+    }
+    /// A scope that replaces [`Mailbox::scope`], and is shared by the commands that have arrived. By default none.
+    fn read_scope(&self) -> Option<Arc<dyn ReadScope>> {
+        None
     }
     /// Whether [`Digest::Header`] and [`Digest::Parts`] are cheaper than reading the message.
     fn caches_layout(&self) -> bool {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use quorumail_listener::pipelining::Pipelined;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::TcpStream,
@@ -88,6 +89,7 @@ pub(crate) struct Connection {
     stream: Stream,
     pub(crate) framer: Framer,
     pub(crate) out: Out,
+    pub(crate) pipelined: Pipelined,
     /// After COMPRESS, which applies to both directions.
     inflater: Option<Box<Inflater>>,
     write: Duration,
@@ -115,6 +117,7 @@ impl Connection {
             stream: Stream::Plain(stream),
             framer,
             out: Out::default(),
+            pipelined: Pipelined::default(),
             inflater: None,
             write,
             broken: false,
@@ -274,6 +277,7 @@ impl Connection {
 
     /// Reads from the stream, for the inflater if there is one, or else for the framer.
     async fn receive(&mut self, at_once: usize, until: Instant) -> Result<(), Closed> {
+        self.pipelined.end();
         // A timeout only ends a read that waits, and endless input need not amount to a command.
         if Instant::now() >= until {
             return Err(Closed::TimedOut);

@@ -4,7 +4,7 @@ use std::{net::IpAddr, ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorumail_listener::session::LoginFailure;
+use quorumail_listener::{pipelining::ReadScope, session::LoginFailure};
 use quorumail_memory::Budget;
 use tokio_util::sync::CancellationToken;
 
@@ -45,6 +45,11 @@ pub trait Maildrop: Send + Sync {
 
     /// By ascending UID.
     fn messages(&self) -> &[Message];
+
+    /// A scope for the commands that have arrived. By default none.
+    fn read_scope(&self) -> Option<Arc<dyn ReadScope>> {
+        None
+    }
 
     /// `None` if the message has been removed since.
     async fn body(&self, uid: u32) -> Result<Option<Box<dyn Body>>, Unavailable>;

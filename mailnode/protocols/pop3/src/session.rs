@@ -5,7 +5,7 @@ use std::{convert::Infallible, sync::Arc};
 use async_trait::async_trait;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorumail_listener::{
-    sasl,
+    pipelining, sasl,
     session::{Closed, Connection, LoginFailure, Protocol},
 };
 use tokio::time::timeout;
@@ -119,7 +119,12 @@ impl Session<'_> {
             return Ok(());
         }
         match &mut self.transaction {
-            Some(transaction) => transaction.execute(command, self.connection, &*self.server.backend).await,
+            Some(transaction) => {
+                let scope = self.connection.pipelined().scope(|| transaction.maildrop.read_scope());
+                let execution =
+                    Box::pin(transaction.execute(command, self.connection, &*self.server.backend));
+                pipelining::run(scope, execution).await
+            }
             None => self.authorize(command).await,
         }
     }

@@ -1,9 +1,10 @@
 //! What an SMTP session asks of the rest: who may log in, who is a recipient, and to keep a message.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use quorumail_listener::pipelining::ReadScope;
 use quorumail_message::{Address, MailParameters};
 use tokio_util::sync::CancellationToken;
 
@@ -161,6 +162,11 @@ pub trait Backend: Send + Sync + 'static {
     /// [`Backend::recipient`].
     async fn recipient_from(&self, client: Client<'_>, recipient: &Address) -> Result<(), Reject> {
         self.recipient(recipient, client.identity).await
+    }
+
+    /// A scope for the calls of [`Backend::recipient_from`] whose commands have arrived. By default none.
+    fn read_scope(&self) -> Option<Arc<dyn ReadScope>> {
+        None
     }
 
     /// Keeps the message: answers only once a majority has it on disk. `body` is as received (CRLF lines, dots

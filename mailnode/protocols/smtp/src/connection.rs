@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use quorumail_listener::pipelining::{self, Pipelined};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -97,6 +98,7 @@ async fn drive<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Exit<S> {
     let mut buffer = vec![0; READ_SIZE];
     let mut clock = Clock::new(context, machine, ends);
+    let mut pipelined = Pipelined::default();
     loop {
         let step = machine.step();
         for event in machine.events() {
@@ -112,10 +114,13 @@ async fn drive<S: AsyncRead + AsyncWrite + Unpin>(
         if flush && !send(context, machine, &mut stream).await {
             return Exit::Closed(Closed::Lost);
         }
+        if !matches!(step, Step::Again | Step::Call(Call::Recipient(_))) {
+            pipelined.end();
+        }
         match step {
             Step::Again => {}
             Step::Call(call) => {
-                let answer = ask(context, machine, call, &mut clock.revoked).await;
+                let answer = ask(context, machine, call, &mut clock.revoked, &mut pipelined).await;
                 machine.answer(answer);
             }
             Step::Read => match clock.read(context, machine, &mut stream, &mut buffer).await {
@@ -242,7 +247,13 @@ impl Clock {
 }
 
 /// Makes a call of the backend, in bounded time.
-async fn ask(context: &Context, machine: &Machine, call: Call, revoked: &mut CancellationToken) -> Answer {
+async fn ask(
+    context: &Context,
+    machine: &Machine,
+    call: Call,
+    revoked: &mut CancellationToken,
+    pipelined: &mut Pipelined,
+) -> Answer {
     let (backend, service) = (&context.backend, context.config.service);
     let bound = context.config.limits.backend;
     let late = || {
@@ -272,7 +283,9 @@ async fn ask(context: &Context, machine: &Machine, call: Call, revoked: &mut Can
             Answer::Sender(answer.unwrap_or_else(|_| Err(late())))
         }
         Call::Recipient(recipient) => {
-            let answer = timeout(bound, backend.recipient_from(machine.client(), &recipient)).await;
+            let scope = pipelined.scope(|| backend.read_scope());
+            let check = backend.recipient_from(machine.client(), &recipient);
+            let answer = timeout(bound, pipelining::run(scope, check)).await;
             Answer::Recipient(answer.unwrap_or_else(|_| Err(late())))
         }
         Call::Accept(message) => {

@@ -31,7 +31,8 @@ impl Backend for Services {
         password: &str,
         remote: IpAddr,
     ) -> Result<(Box<dyn Scripts>, CancellationToken), LoginFailure> {
-        let (account, mailbox, revocation) = self.open(Reader::ManageSieve, user, password, remote).await?;
+        let (account, revocation) = self.log_in(Reader::ManageSieve, user, password, remote).await?;
+        let mailbox = self.mailboxes.open(&account).await.map_err(|_| LoginFailure::Unavailable)?;
         let scripts = UserScripts {
             owner: account.address.to_string(),
             id: account.id,

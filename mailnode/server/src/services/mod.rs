@@ -7,7 +7,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use quorumail_access::{
     auth::{Authenticator, Failure, Reader},
-    mailbox::{Mailbox, Mailboxes},
+    mailbox::Mailboxes,
 };
 use quorumail_config::{Config, Port};
 use quorumail_listener::{
@@ -68,20 +68,18 @@ impl Services {
     }
 
     /// Logs in as IMAP does. The token is cancelled when the password is replaced.
-    async fn open(
+    async fn log_in(
         &self,
         reader: Reader,
         user: &str,
         password: &str,
         remote: IpAddr,
-    ) -> Result<(Arc<MailboxRecord>, Mailbox, CancellationToken), LoginFailure> {
+    ) -> Result<(Arc<MailboxRecord>, CancellationToken), LoginFailure> {
         let login = self.auth.open_reader_session(user, password, remote, reader).await;
-        let (account, revocation) = login.map_err(|failure| match failure {
+        login.map_err(|failure| match failure {
             Failure::Denied => LoginFailure::Denied,
             Failure::Throttled => LoginFailure::Throttled,
             Failure::Unavailable => LoginFailure::Unavailable,
-        })?;
-        let mailbox = self.mailboxes.open(&account).await.map_err(|_| LoginFailure::Unavailable)?;
-        Ok((account, mailbox, revocation))
+        })
     }
 }

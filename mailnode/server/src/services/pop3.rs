@@ -7,8 +7,9 @@ use quorumail_access::{
     auth::Reader,
     groups::INBOX,
     mailbox::{self, Folder, Mailbox, MailboxError},
+    read_scope,
 };
-use quorumail_listener::session::LoginFailure;
+use quorumail_listener::{pipelining::ReadScope, session::LoginFailure};
 use quorumail_memory::{Budget, Reservation};
 use quorumail_opaque::async_impl;
 use quorumail_pop3::{Body, Maildrop, Message, Server, Unavailable};
@@ -34,8 +35,12 @@ impl quorumail_pop3::Backend for Services {
         password: &str,
         remote: IpAddr,
     ) -> Result<(Box<dyn Maildrop>, CancellationToken), LoginFailure> {
-        let (_, mailbox, revocation) = self.open(Reader::Pop3, user, password, remote).await?;
-        let inbox = Inbox::list(mailbox, self.mailboxes.groups.memory()).await;
+        let (account, revocation) = self.log_in(Reader::Pop3, user, password, remote).await?;
+        let inbox = read_scope::run(async {
+            let mailbox = self.mailboxes.open(&account).await?;
+            Inbox::list(mailbox, self.mailboxes.groups.memory()).await
+        })
+        .await;
         Ok((Box::new(inbox.map_err(|_| LoginFailure::Unavailable)?), revocation))
     }
 
@@ -100,6 +105,10 @@ impl Maildrop for Inbox {
 
     fn messages(&self) -> &[Message] {
         &self.messages
+    }
+
+    fn read_scope(&self) -> Option<Arc<dyn ReadScope>> {
+        Some(crate::read_scope::begin())
     }
 
     async fn body(&self, uid: u32) -> Result<Option<Box<dyn Body>>, Unavailable> {

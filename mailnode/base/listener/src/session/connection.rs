@@ -12,6 +12,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use super::{Closed, Config, Event, LoginFailure};
+use crate::pipelining::Pipelined;
 
 /// Bytes of a command line. RFC 5034 4 asks for room for any SASL response of the mechanisms on offer.
 pub const MAX_LINE: usize = 8 * 1024;
@@ -35,6 +36,7 @@ pub struct Connection {
     remote: IpAddr,
     config: Arc<Config>,
     input: BytesMut,
+    pipelined: Pipelined,
     output: Vec<u8>,
     /// Whether a write failed. A part of the output is lost then, so nothing may follow it.
     broken: bool,
@@ -62,6 +64,7 @@ impl Connection {
             login_deadline: Instant::now() + config.limits.login,
             config,
             input: BytesMut::new(),
+            pipelined: Pipelined::default(),
             output: Vec::new(),
             broken: false,
             shutdown,
@@ -79,6 +82,11 @@ impl Connection {
     /// The time limit for one call of the backend.
     pub fn backend_timeout(&self) -> Duration {
         self.config.limits.backend
+    }
+
+    /// The scope of the commands that have been received. It ends when more input is read.
+    pub fn pipelined(&mut self) -> &mut Pipelined {
+        &mut self.pipelined
     }
 
     /// Writes the pending output and performs the TLS handshake.
@@ -179,6 +187,7 @@ impl Connection {
     }
 
     async fn fill(&mut self, deadline: Instant) -> Result<(), Closed> {
+        self.pipelined.end();
         self.flush().await?;
         // An idle connection keeps no output buffer.
         self.output = Vec::new();

@@ -263,10 +263,10 @@ impl Mailbox {
         if grants.is_empty() { Err(MailboxError::NonExistent) } else { Ok((owner, grants)) }
     }
 
-    /// Waits until this node knows every grant and revocation that was acknowledged before the call.
+    /// Waits until this node knows every grant and revocation that was acknowledged before the client's command.
     pub(super) async fn refresh_directory(&self) -> Result<(), MailboxError> {
         self.record()?;
-        self.groups.directory_is_current().await.map_err(|_| MailboxError::Unavailable)
+        self.groups.confirm_directory().await.map_err(|_| MailboxError::Unavailable)
     }
 
     /// Returns once the user may no longer read this folder of another user. Never returns for other folders.

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use bytes::Bytes;
+use quorumail_listener::pipelining;
 use quorumail_memory::Reservation;
 
 use super::{
@@ -24,21 +25,22 @@ impl Session {
     pub(super) async fn append(&mut self, mailbox: Arc<dyn Mailbox>, line: Bytes) -> Result<(), Closed> {
         let tag = parse::tag_of(&line).unwrap_or_else(|| "*".to_owned());
         let name = if codec::is_command(&line, "APPEND") { "APPEND" } else { "REPLACE" };
-        let mut received = self.receive(&mailbox, line).await;
-        if let Ok(upload) = &mut received {
-            self.normalize_name(&mailbox, &mut upload.folder).await;
-        }
-        let began = Instant::now();
+        let received = self.receive(&mailbox, line).await;
+        let (began, scope) = (Instant::now(), self.read_scope());
         let done = match received {
-            Ok(Upload { folder, replaced: Some(old), batches, .. }) => {
-                self.replace(&mailbox, &old, &folder, batches).await
-            }
-            Ok(Upload { folder, batches, messages, .. }) => {
-                self.add(&mailbox, &folder, batches, messages).await
-            }
+            Ok(upload) => pipelining::run(scope, Box::pin(self.store_upload(&mailbox, upload))).await,
             Err(stop) => Err(stop),
         };
         self.complete(&tag, name, began, done).map(drop)
+    }
+
+    async fn store_upload(&mut self, mailbox: &Arc<dyn Mailbox>, mut upload: Upload) -> Done {
+        self.normalize_name(mailbox, &mut upload.folder).await;
+        let Upload { folder, replaced, batches, messages, .. } = upload;
+        match replaced {
+            Some(old) => self.replace(mailbox, &old, &folder, batches).await,
+            None => self.add(mailbox, &folder, batches, messages).await,
+        }
     }
 
     async fn add(

@@ -35,6 +35,7 @@ mod upload;
 
 use std::{future::Future, net::IpAddr, sync::Arc, time::Instant};
 
+use quorumail_listener::pipelining::{self, ReadScope};
 use tokio::time::timeout;
 
 use crate::{
@@ -80,6 +81,15 @@ pub(crate) struct Session {
     errors: u32,
     auth_failures: u32,
     login_until: tokio::time::Instant,
+}
+
+/// For a mailbox whose commands cannot share a scope.
+struct ScopePerCommand(Arc<dyn Mailbox>);
+
+impl ReadScope for ScopePerCommand {
+    fn enter<'a>(&self, command: CommandFuture<'a>) -> CommandFuture<'a> {
+        self.0.scope(command)
+    }
 }
 
 /// The tagged answer to a command.
@@ -285,20 +295,24 @@ impl Session {
         let compress = matches!(command, Command::Compress);
         // A future is as large as the largest state in it. Boxed, a command takes no memory between commands, and IDLE
         // none for the others.
-        let mut done = match (command, self.mailbox.clone()) {
-            (Command::Idle, Some(mailbox)) => Box::pin(self.idle(mailbox)).await,
-            (command, mailbox) => {
-                let mut done = None;
-                let execution: CommandFuture<'_> =
-                    Box::pin(async { done = Some(self.execute(&tag, command).await) });
-                match mailbox {
-                    Some(mailbox) => mailbox.scope(execution).await,
-                    None => execution.await,
-                }
-                done.expect("a scope runs its command to the end")
+        let done = match (command, self.mailbox.clone()) {
+            (Command::Idle, Some(mailbox)) => {
+                // It waits for the changes of others.
+                self.connection.pipelined.end();
+                let mut done = Box::pin(self.idle(mailbox)).await;
+                Box::pin(self.add_highest_mod_seq(name, &mut done)).await;
+                done
+            }
+            (command, _) => {
+                let scope = self.read_scope();
+                let execution = Box::pin(async {
+                    let mut done = self.execute(&tag, command).await;
+                    self.add_highest_mod_seq(name, &mut done).await;
+                    done
+                });
+                pipelining::run(scope, execution).await
             }
         };
-        Box::pin(self.add_highest_mod_seq(name, &mut done)).await;
         let status = self.complete(&tag, name, began, done)?;
         if logout {
             return Err(Closed::Logout);
@@ -310,6 +324,13 @@ impl Session {
             self.connection.start_compression(self.shared.config.max_message_size).await?;
         }
         Ok(())
+    }
+
+    /// The scope of the commands that have arrived. A login has none, because it may wait for the logins of others.
+    fn read_scope(&mut self) -> Option<Arc<dyn ReadScope>> {
+        let mailbox = self.mailbox.as_ref()?;
+        let per_command = || Some(Arc::new(ScopePerCommand(Arc::clone(mailbox))) as Arc<dyn ReadScope>);
+        self.connection.pipelined.scope(|| mailbox.read_scope().or_else(per_command))
     }
 
     /// Writes the tagged response to a command.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorumail_listener::pipelining;
 use quorumail_memory::{ALLOWANCE, Exhausted, Incoming, Reservation};
 
 use super::{CONTINUE, Reply, Session, Stop};
@@ -226,7 +227,10 @@ impl Session {
                     self.start_message(mailbox, upload, message, if number == last { octets } else { 0 })
                         .await?;
                 }
-                Item::Url(url) => self.catenate(mailbox, &url, upload).await?,
+                Item::Url(url) => {
+                    let scope = self.read_scope();
+                    pipelining::run(scope, Box::pin(self.catenate(mailbox, &url, upload))).await?;
+                }
             }
         }
         if let Follows::Data { next, .. } = follows {

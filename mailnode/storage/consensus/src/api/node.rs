@@ -128,6 +128,22 @@ impl Consensus {
         command: Bytes,
         within: Duration,
     ) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
+        Box::pin(
+            async move { self.0.proposer.propose(group, command, within).await.map(|(answer, _)| answer) },
+        )
+    }
+
+    /// Like [`Consensus::propose`]. If this node leads, the commit has also confirmed its replica, and the returned point
+    /// saves a following read its quorum round.
+    ///
+    /// # Errors
+    /// As [`Consensus::propose`].
+    pub fn propose_confirming(
+        &self,
+        group: GroupId,
+        command: Bytes,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<(Bytes, Option<ReadPoint>), ProposeError>> {
         Box::pin(self.0.proposer.propose(group, command, within))
     }
 

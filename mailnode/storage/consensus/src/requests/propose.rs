@@ -159,7 +159,7 @@ impl Proposer {
         group: GroupId,
         command: Bytes,
         within: Duration,
-    ) -> Result<Bytes, ProposeError> {
+    ) -> Result<(Bytes, Option<ReadPoint>), ProposeError> {
         if command.len() > MAX_COMMAND_BYTES {
             return Err(ProposeError::TooLarge);
         }
@@ -418,12 +418,17 @@ impl Proposer {
         leader: NodeId,
         command: Bytes,
         deadline: Instant,
-    ) -> Attempt<Bytes> {
+    ) -> Attempt<(Bytes, Option<ReadPoint>)> {
         let within = deadline.saturating_duration_since(Instant::now());
-        match self.core.group(group) {
-            Some(held) if leader == self.core.config.node => self.propose_here(&held, command, within).await,
-            _ => self.forward(group, leader, Kind::Propose, command, within).await,
-        }
+        let (answer, point) = match self.core.group(group) {
+            Some(held) if leader == self.core.config.node => {
+                let answer = self.propose_here(&held, command, within).await;
+                // The entry follows all that were committed before this call, and this replica has applied it.
+                (answer, Some(ReadPoint { node: leader, index: applied(&held) }))
+            }
+            _ => (self.forward(group, leader, Kind::Propose, command, within).await, None),
+        };
+        answer.and_then(|answer| Attempt::Done((answer, point)))
     }
 
     async fn try_query(
