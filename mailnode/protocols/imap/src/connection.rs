@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use quorumail_listener::pipelining::Pipelined;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
@@ -67,6 +67,22 @@ impl AsyncWrite for Stream {
         }
     }
 
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
+            Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
+            Self::Between => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
@@ -82,6 +98,11 @@ impl AsyncWrite for Stream {
             Self::Between => Poll::Ready(Ok(())),
         }
     }
+}
+
+async fn write_all(stream: &mut Stream, mut part: impl Buf, limit: Duration) -> Result<(), Closed> {
+    let written = timeout(limit, stream.write_all_buf(&mut part)).await;
+    written.map_err(|_| Closed::TimedOut)?.map_err(|_| Closed::Lost)
 }
 
 /// One client.
@@ -169,11 +190,10 @@ impl Connection {
         if self.is_compressed() {
             self.write_compressed().await.inspect_err(|_| self.broken = true)?;
         }
-        while let Some(mut piece) = self.out.next_joined(WRITE_FROM) {
-            while !piece.is_empty() {
-                let part = piece.split_to(piece.len().min(2 * WRITE_FROM));
-                self.write_all(&part).await.inspect_err(|_| self.broken = true)?;
-            }
+        while !self.out.is_empty() {
+            let part = Buf::take(&mut self.out, 2 * WRITE_FROM);
+            let written = write_all(&mut self.stream, part, self.write).await;
+            written.inspect_err(|_| self.broken = true)?;
         }
         let flushed = timeout(self.write, self.stream.flush()).await;
         self.flushed = Instant::now();
@@ -194,15 +214,10 @@ impl Connection {
             }
             let compressed = compression::deflate(&plain).map_err(|_| Closed::Lost)?;
             drop(plain);
-            self.write_all(&compressed).await?;
+            write_all(&mut self.stream, &compressed[..], self.write).await?;
             tokio::task::yield_now().await;
         }
         Ok(())
-    }
-
-    async fn write_all(&mut self, part: &[u8]) -> Result<(), Closed> {
-        let written = timeout(self.write, self.stream.write_all(part)).await;
-        written.map_err(|_| Closed::TimedOut)?.map_err(|_| Closed::Lost)
     }
 
     /// Writes when enough has been gathered: this is the back-pressure of long answers.

@@ -2,9 +2,9 @@
 //!
 //! An answer is a row of pieces, so that a body goes out as the slice it came in as, without being copied.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, io::IoSlice};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::{Flags, mutf7};
 
@@ -110,6 +110,40 @@ impl Out {
             all.extend_from_slice(&piece);
         }
         all
+    }
+}
+
+/// For vectored writes, which take many pieces at once without a copy.
+impl Buf for Out {
+    fn remaining(&self) -> usize {
+        self.len
+    }
+
+    fn chunk(&self) -> &[u8] {
+        self.pieces.front().map_or(&self.tail[..], |piece| &piece[..])
+    }
+
+    fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
+        let tail = Some(&self.tail[..]).filter(|tail| !tail.is_empty());
+        let chunks = self.pieces.iter().map(|piece| &piece[..]).chain(tail);
+        let mut count = 0;
+        for (slice, chunk) in slices.iter_mut().zip(chunks) {
+            *slice = IoSlice::new(chunk);
+            count += 1;
+        }
+        count
+    }
+
+    fn advance(&mut self, mut count: usize) {
+        self.len -= count;
+        while let Some(piece) = self.pieces.front_mut() {
+            if count < piece.len() {
+                return piece.advance(count);
+            }
+            count -= piece.len();
+            self.pieces.pop_front();
+        }
+        self.tail.advance(count);
     }
 }
 
@@ -240,6 +274,26 @@ mod tests {
         assert_eq!(shown(|o| folder(o, "a b")), b"\"a b\"");
         assert_eq!(shown(|o| folder(o, "nil")), b"\"nil\"");
         assert_eq!(shown(|o| folder(o, "Entwürfe")), b"Entw&APw-rfe");
+    }
+
+    #[test]
+    fn one_vectored_write_takes_all_pieces_and_may_end_anywhere() {
+        let body = Bytes::from(vec![b'x'; BY_REFERENCE]);
+        let expected = [&b"a{4096}\r\n"[..], &body[..], &b"bc"[..]].concat();
+        for written in [0, 1, 9, 10, 9 + BY_REFERENCE, expected.len() - 1, expected.len()] {
+            let mut out = Out::default();
+            out.put(b"a");
+            literal(&mut out, body.clone());
+            out.put(b"bc");
+
+            out.advance(written);
+
+            let mut slices = [IoSlice::new(&[]); 4];
+            let count = out.chunks_vectored(&mut slices);
+            let rest: Vec<u8> = slices[..count].iter().flat_map(|slice| slice.iter().copied()).collect();
+            assert_eq!(rest, &expected[written..]);
+            assert_eq!((out.remaining(), out.chunk().first()), (rest.len(), rest.first()));
+        }
     }
 
     #[test]

@@ -145,21 +145,28 @@ impl Reader {
     /// The payload of a record that has been written.
     pub(crate) fn read(&self, position: Position) -> Result<Bytes, ReadError> {
         let segment = self.segment(position)?;
-        let mut header = [0; RECORD_HEADER];
-        read_exact(&*segment.file, &mut header, position)?;
-        let header = RecordHeader::decode(&header, &segment.header, position.offset)
+        // One system call for the header and the payload. If the file ends earlier, the header decides on the error.
+        let mut record = vec![0; RECORD_HEADER + position.len as usize];
+        let is_complete = match read_exact(&*segment.file, &mut record, position) {
+            Ok(()) => true,
+            Err(ReadError::NotFound { .. }) => {
+                read_exact(&*segment.file, &mut record[..RECORD_HEADER], position)?;
+                false
+            }
+            Err(error) => return Err(error),
+        };
+        let (header, payload) =
+            record.split_first_chunk::<RECORD_HEADER>().expect("it has room for a header");
+        let header = RecordHeader::decode(header, &segment.header, position.offset)
             .ok_or_else(|| damaged(position))?;
         if header.kind != Kind::Record || header.len != position.len {
             return Err(not_found(position));
         }
-        let mut payload = vec![0; position.len as usize];
-        let start = Position { offset: position.offset + RECORD_HEADER as u64, ..position };
-        read_exact(&*segment.file, &mut payload, start).map_err(|error| match error {
-            ReadError::NotFound { .. } => damaged(position),
-            other => other,
-        })?;
-        let blocks = (position.len >= block_checksums::MIN_PAYLOAD).then(|| BlockChecksums::of(&payload));
-        if blocks.as_ref().map_or_else(|| crc32c::crc32c(&payload), BlockChecksums::total)
+        if !is_complete {
+            return Err(damaged(position));
+        }
+        let blocks = (position.len >= block_checksums::MIN_PAYLOAD).then(|| BlockChecksums::of(payload));
+        if blocks.as_ref().map_or_else(|| crc32c::crc32c(payload), BlockChecksums::total)
             != header.payload_crc
         {
             return Err(damaged(position));
@@ -167,7 +174,7 @@ impl Reader {
         if let Some(blocks) = blocks {
             self.checksums.insert(position, blocks);
         }
-        Ok(Bytes::from(payload))
+        Ok(Bytes::from(record).slice(RECORD_HEADER..))
     }
 
     /// A range of a payload, read and verified by its blocks. `None` if their checksums are not cached or anything
