@@ -10,12 +10,13 @@ import pytest
 
 import mail
 from dev import Dev, people
+from imap_wire import metric
 from test_deleted import asked, cluster
 from test_mail_log import event
 
 PASSWORD = "a password"
-NAMES = ["alice", "bob", "carol", "dave", "erin", "frank"]
-ALICE, BOB, CAROL, DAVE, ERIN, FRANK = (f"{name}@example.org" for name in NAMES)
+NAMES = ["alice", "bob", "carol", "dave", "erin", "frank", "grace"]
+ALICE, BOB, CAROL, DAVE, ERIN, FRANK, GRACE = (f"{name}@example.org" for name in NAMES)
 NO_LOGIN = {
     "apiVersion": "quorumail.io/v1alpha1",
     "kind": "Mailbox",
@@ -68,6 +69,29 @@ def inbox(dev, user, node=0):
 
 def text(response):
     return b"".join(line + b"\r\n" for line in response[1])
+
+
+def test_pipelined_commands_share_one_quorum_round_and_later_ones_take_their_own(three):
+    messages = numbered(10)
+    fill(three, GRACE, messages)
+
+    def rounds():
+        return metric(three.node(1), 'quorumail_queries_total{outcome="ok"}')
+
+    def retrieve_all(client):
+        before = rounds()
+        client.sock.sendall(b"".join(b"RETR %d\r\n" % number for number in range(1, len(messages) + 1)))
+        assert [text(client._getlongresp()) for _ in messages] == messages
+        return rounds() - before
+
+    with session(three, GRACE, node=1) as client:
+        # Background work takes rounds too.
+        assert min(retrieve_all(client) for _ in range(20)) == 1
+        with session(three, GRACE, node=2) as other:
+            other.dele(1)
+            other.quit()
+        with pytest.raises(poplib.error_proto, match="removed by another client"):
+            client.retr(1)
 
 
 def test_messages_arrive_byte_for_byte_with_the_same_ids_on_every_node(three):

@@ -4,7 +4,7 @@
 //! of those that come from trusted networks, before the mail or HTTP protocol and before TLS.
 //! A [`Gate`] limits the connections, [`serve`] is the accept loop of all mail protocols, and [`session`] runs the
 //! sessions of POP3 and ManageSieve. [`tls`] configures the other end of a connection, the TLS client.
-//! [`pause`] turns clients away for a while. [`pipelining`] lets commands that arrive together share a read confirmation.
+//! [`pause`] turns clients away for a while. [`pipelining`] lets pipelined commands share a read confirmation.
 
 mod accept;
 pub mod bearer;

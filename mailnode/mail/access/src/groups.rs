@@ -235,8 +235,9 @@ impl Groups {
         })
     }
 
-    /// Like [`Groups::directory_is_current`], but within a [`read_scope`] only for what was acknowledged before the scope
-    /// began, and for its own writes. That suffices to check a request, but not to look up what a partition refers to.
+    /// Like [`Groups::directory_is_current`], but within a [`read_scope`] only for what was acknowledged before the
+    /// scope began, and for its own writes. That suffices to check a request, but not to resolve a reference that was
+    /// read from a partition, which may be newer.
     pub async fn confirm_directory(&self) -> Result<(), QueryFailure> {
         let before = read_scope::confirmation(DIRECTORY).unwrap_or_default();
         if !before.is_caught_up {

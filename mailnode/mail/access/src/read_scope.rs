@@ -2,8 +2,8 @@
 //!
 //! The first read of a partition in a scope confirms with a majority that a replica is current. Later reads in the scope
 //! go to that replica directly, so they see everything that was acknowledged before the scope began. A write to the
-//! partition ends the confirmation, so the scope also sees its own writes. If this node leads the partition, the write is
-//! the next confirmation.
+//! partition ends the confirmation, so the scope also sees its own writes. If this node leads the partition, the write
+//! is the next confirmation.
 //!
 //! A scope belongs to a task. Reads outside of one, including those of tasks that it spawns, take a round each.
 

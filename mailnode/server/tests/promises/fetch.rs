@@ -12,7 +12,7 @@ use crate::{
 const KIB: u64 = 1024;
 
 /// The sum of the samples whose name and labels start like this.
-async fn metric(cluster: &Cluster, node: usize, start: &str) -> u64 {
+pub async fn metric(cluster: &Cluster, node: usize, start: &str) -> u64 {
     let text = cluster.get(node, "/metrics").await.map(|(_, text)| text).unwrap_or_default();
     let samples = text.lines().filter(|line| line.starts_with(start));
     samples.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap() as u64).sum()

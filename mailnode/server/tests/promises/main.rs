@@ -26,6 +26,7 @@ mod move_requests;
 mod moves;
 mod node_recovery;
 mod passwords;
+mod pipelining;
 mod public_paths;
 mod rebuild;
 mod reports;

@@ -8,6 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use quorumail_listener::pipelining::{CommandFuture, ReadScope};
 use quorumail_message::Address;
 use quorumail_smtp::{
     AuthFailure, Backend, Budget, Config, Envelope, Event, Identity, Limits, Observer, Reject, Service, serve,
@@ -39,6 +40,8 @@ pub(crate) struct Mailroom {
     pub(crate) kept: Mutex<Vec<(Envelope, Bytes)>>,
     pub(crate) logins: Mutex<Vec<String>>,
     pub(crate) events: Mutex<Vec<Event>>,
+    /// For each read scope, the number of recipients that were checked in it.
+    pub(crate) scopes: Arc<Mutex<Vec<usize>>>,
     /// Number of messages whose acceptance has begun.
     pub(crate) begun: watch::Sender<usize>,
     /// While false, nothing is accepted.
@@ -51,6 +54,7 @@ impl Mailroom {
             kept: Mutex::default(),
             logins: Mutex::default(),
             events: Mutex::default(),
+            scopes: Arc::default(),
             begun: watch::Sender::new(0),
             open: watch::Sender::new(true),
         })
@@ -69,8 +73,24 @@ fn reject(code: u16, enhanced: &'static str) -> Reject {
     Reject { code, enhanced, text: "as the test wants it".into() }
 }
 
+/// The entry of [`Mailroom::scopes`] at this position.
+struct CountingScope(Arc<Mutex<Vec<usize>>>, usize);
+
+impl ReadScope for CountingScope {
+    fn enter<'a>(&self, command: CommandFuture<'a>) -> CommandFuture<'a> {
+        self.0.lock().unwrap()[self.1] += 1;
+        command
+    }
+}
+
 #[async_trait]
 impl Backend for Mailroom {
+    fn read_scope(&self) -> Option<Arc<dyn ReadScope>> {
+        let mut scopes = self.scopes.lock().unwrap();
+        scopes.push(0);
+        Some(Arc::new(CountingScope(Arc::clone(&self.scopes), scopes.len() - 1)))
+    }
+
     async fn authenticate(&self, user: &str, password: &str, _: IpAddr) -> Result<Identity, AuthFailure> {
         self.logins.lock().unwrap().push(user.to_owned());
         match password {

@@ -8,6 +8,19 @@ use tokio::time::timeout;
 use crate::harness::{PATIENCE, Server, address, config};
 
 #[tokio::test]
+async fn only_recipients_that_arrived_together_share_a_read_scope() {
+    let server = Server::start(config(Service::Mx)).await;
+    let mut client = server.greeted().await;
+    assert_eq!(client.ask("MAIL FROM:<bob@example.com>").await, 250);
+
+    client.send("RCPT TO:<a@example.org>\r\nRCPT TO:<nobody@example.org>\r\nRCPT TO:<b@exam").await;
+    assert_eq!(client.codes(2).await, [250, 550]);
+    assert_eq!(client.ask("ple.org>").await, 250);
+
+    assert_eq!(*server.room.scopes.lock().unwrap(), [2, 1]);
+}
+
+#[tokio::test]
 async fn pipelined_commands_are_answered_in_order() {
     let server = Server::start(config(Service::Mx)).await;
     let mut client = server.connect().await;

@@ -154,6 +154,11 @@ impl Imap {
         self.lines.send(&format!("t{} {command}\r\n", self.tag)).await
     }
 
+    /// Sends text as it is, in one write.
+    pub async fn send(&mut self, text: &str) -> io::Result<()> {
+        self.lines.send(text).await
+    }
+
     /// The next line.
     pub async fn line(&mut self) -> io::Result<String> {
         self.lines.line().await

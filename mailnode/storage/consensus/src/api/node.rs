@@ -133,8 +133,8 @@ impl Consensus {
         )
     }
 
-    /// Like [`Consensus::propose`]. If this node leads, the commit has also confirmed its replica, and the returned point
-    /// saves a following read its quorum round.
+    /// Like [`Consensus::propose`]. If this node leads, the commit has also confirmed its replica, and the returned
+    /// point saves a following read its quorum round.
     ///
     /// # Errors
     /// As [`Consensus::propose`].
