@@ -86,6 +86,7 @@ impl Checkpointer {
                 Err(error) => return self.core.fatal.report(format!("checkpoint did not finish: {error}")),
             }
             for (group, applied) in covered {
+                group.log.expire_cache();
                 self.purge(&group, applied).await;
             }
             self.move_floor().await;

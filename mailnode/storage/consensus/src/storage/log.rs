@@ -92,6 +92,11 @@ impl GroupLog {
         self.0.contents.lock().shrink_cache(bytes);
     }
 
+    /// Drops old committed entries from memory. Appends do that too, so this is for a group that gets none.
+    pub(crate) fn expire_cache(&self) {
+        self.0.contents.lock().expire_cache(Instant::now());
+    }
+
     /// Whether anything of the group has ever been stored here.
     pub(crate) fn is_initialised(&self) -> bool {
         self.0.contents.lock().last().is_some()

@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use fjall::{Database, Keyspace, PersistMode, Readable, UserKey, UserValue};
+use fjall::{AbstractTree as _, Database, Keyspace, PersistMode, Readable, UserKey, UserValue};
 use parking_lot::{Mutex, RwLock};
 
 #[cfg(feature = "simulation")]
@@ -218,7 +218,21 @@ impl Disk {
         self.database.persist(PersistMode::SyncAll)?;
         recovery::write_checkpoint(&self.dir, next)?;
         *number = next;
+        self.release_old_versions();
         Ok(())
+    }
+
+    /// Frees the memtables that have been written out, unless a snapshot still reads them.
+    ///
+    /// fjall does the same only when it rotates, flushes or compacts (`Keyspace::inner_rotate_memtable`). A flush is
+    /// too early to free its own memtable, which would therefore stay in memory until the next one is full.
+    fn release_old_versions(&self) {
+        let watermark = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+        let released =
+            self.keyspace.tree.get_version_history_lock().maintenance(self.keyspace.path(), watermark);
+        if let Err(error) = released {
+            tracing::warn!(%error, "failed to release old versions of the index; will retry");
+        }
     }
 }
 
@@ -311,6 +325,38 @@ mod tests {
     const KEYS: u8 = 50;
     const BATCHES: u64 = 800;
     const VALUE_BYTES: usize = 8 << 10;
+
+    #[test]
+    fn a_checkpoint_frees_a_flushed_memtable_once_no_snapshot_reads_it() {
+        const BYTES: usize = 1 << 20;
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
+        let keyspace = match &index.0 {
+            Form::Disk(disk) => &disk.keyspace,
+            #[cfg(feature = "simulation")]
+            Form::Memory(_) => unreachable!("the index is on disk"),
+        };
+        let put = |value: Vec<u8>| {
+            let mut batch = Batch::default();
+            batch.put(vec![1], value);
+            index.commit(batch).unwrap();
+        };
+        let memtable_bytes_after_use = || {
+            (0..3).for_each(|byte| put(vec![byte]));
+            // fjall advances its watermark whenever this many snapshots have been closed.
+            (0..10_000).for_each(|_| drop(index.snapshot()));
+            index.checkpoint().unwrap();
+            keyspace.tree.get_version_history_lock().memtable_size_sum()
+        };
+        put(vec![7; BYTES]);
+        let snapshot = index.snapshot();
+        keyspace.rotate_memtable_and_wait().unwrap();
+
+        assert!(memtable_bytes_after_use() >= BYTES as u64);
+        assert_eq!(snapshot.get(&[1]).unwrap().unwrap().len(), BYTES);
+        drop(snapshot);
+        assert!(memtable_bytes_after_use() < BYTES as u64);
+    }
 
     #[test]
     fn who_reads_while_batches_are_committed_and_tables_are_written_sees_whole_batches() {
