@@ -9,6 +9,7 @@ use std::{
 };
 
 use quorumail_consensus::Consensus;
+use quorumail_polling::coarse_sleep;
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
@@ -46,7 +47,7 @@ fn without_file(config_file: &Path) -> u32 {
 /// Passes changes of the limit to consensus, until `stop` is cancelled.
 pub(crate) async fn follow(consensus: Consensus, config_file: PathBuf, stop: CancellationToken) {
     let mut was_held = false;
-    while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
+    while stop.run_until_cancelled(coarse_sleep(POLL_INTERVAL)).await.is_some() {
         let file = config_file.clone();
         let limit = tokio::task::spawn_blocking(move || read(&file)).await.unwrap_or(KEEP);
         consensus.set_level_limit(limit);

@@ -90,7 +90,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             started = Node::start(Arc::new(config)) => started?,
             () = stop.cancelled() => return Ok(()),
         };
-        node.run(stop).await
+        // On a worker, so that the node's periodic checks do not wake this thread as well.
+        tokio::spawn(node.run(stop))
+            .await
+            .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     });
     // The thread that reads standard input never ends by itself.
     runtime.shutdown_background();

@@ -7,6 +7,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use quorumail_access::{groups::Groups, mailbox::AccountWatch};
 use quorumail_calendars::upcoming;
+use quorumail_polling::coarse_sleep;
 use quorumail_store::{ACCOUNTS_LEVEL, MailboxId, RecordQuery, mailbox_data};
 use tokio::{
     sync::Semaphore,
@@ -39,7 +40,7 @@ pub fn start(jmap: Arc<Jmap>) {
         let mut reminding: HashMap<MailboxId, JoinHandle<Option<()>>> = HashMap::new();
         let turns = Arc::new(Semaphore::new(CALENDARS_AT_ONCE));
         loop {
-            sleep(SCAN_INTERVAL + PAUSE_PER_MAILBOX * examined).await;
+            coarse_sleep(SCAN_INTERVAL + PAUSE_PER_MAILBOX * examined).await;
             let groups = Arc::clone(&jmap.groups);
             let Ok((count, busy, due)) = tokio::task::spawn_blocking(move || scan(&groups)).await else {
                 continue;

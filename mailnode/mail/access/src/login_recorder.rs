@@ -7,6 +7,7 @@ use std::{collections::HashMap, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorumail_polling::coarse_sleep;
 use quorumail_store::{LoginHistory, MAX_RECORDED_LOGINS, MailboxId, Op, TAGGED_LEVEL, Timestamp};
 
 use crate::groups::{self, DIRECTORY, Groups};
@@ -36,7 +37,7 @@ impl LoginRecorder {
     /// Writes the notes, and starts the history of mailboxes that have none. Never returns.
     pub(crate) async fn run(&self, groups: &Groups) {
         loop {
-            tokio::time::sleep(WRITE_INTERVAL).await;
+            coarse_sleep(WRITE_INTERVAL).await;
             if groups.consensus.level() < TAGGED_LEVEL {
                 continue;
             }

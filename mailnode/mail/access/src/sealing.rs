@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use parking_lot::RwLock;
 use quorumail_password::sealing::{KEY_FILE, KeyId, SealingKey};
+use quorumail_polling::coarse_sleep;
 use quorumail_store::{ACCOUNTS_LEVEL, AccountSecurity, MailboxId, Op, Operation, SecurityChange, Totp};
 use tokio_util::sync::CancellationToken;
 
@@ -50,7 +51,7 @@ pub async fn start(groups: Arc<Groups>, tls_key: PathBuf, stop: CancellationToke
     }
     tokio::spawn(stop.run_until_cancelled_owned(async move {
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            coarse_sleep(POLL_INTERVAL).await;
             groups.keyring.load(file.clone()).await;
             if groups.consensus.leads(DIRECTORY) {
                 seal_stored(&groups).await;

@@ -136,9 +136,18 @@ fn is_done(step: Result<bool, StoreError>) -> Result<bool, StoreError> {
     }
 }
 
+/// Returns once `changes` has a change, and leaves it there.
+async fn wait_for_change(changes: &Receiver<Change>) {
+    let mut later = changes.resubscribe();
+    if changes.is_empty() {
+        // An error reports missed changes.
+        let _ = later.recv().await;
+    }
+}
+
 /// Runs until `stop` is cancelled.
 pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
-    let mut changes = store.subscribe();
+    let (mut changes, mut room) = (store.subscribe(), disk.changes());
     let (mut queue, mut credit, mut next_sweep) = (Queue::default(), 0.0, Instant::now());
     while stop.run_until_cancelled(poll_pause(TICK_INTERVAL)).await.is_some() {
         store.pause_search_indexing(disk.is_nearly_full());
@@ -146,7 +155,18 @@ pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
             queue.sweep();
             next_sweep = Instant::now() + SWEEP_INTERVAL;
         }
-        let share = if queue.follow(&mut changes) { BUSY_SHARE } else { IDLE_SHARE };
+        let is_busy = queue.follow(&mut changes);
+        // While changes keep coming, they are collected at each tick, which spares each one the wake-up of this task.
+        if !is_busy && queue.order.is_empty() && credit >= MAX_CREDIT {
+            tokio::select! {
+                () = stop.cancelled() => {}
+                () = wait_for_change(&changes) => {}
+                _ = room.changed() => {}
+                () = tokio::time::sleep_until(next_sweep.into()) => {}
+            }
+            continue;
+        }
+        let share = if is_busy { BUSY_SHARE } else { IDLE_SHARE };
         credit = MAX_CREDIT.min(credit + TICK_INTERVAL.as_secs_f64() * share);
         if credit <= 0.0 || queue.order.is_empty() {
             continue;
@@ -156,5 +176,25 @@ pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
             Ok((took, tasks)) => (credit, queue) = (credit - took, tasks),
             Err(error) => tracing::error!(%error, "background indexing failed"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_idle_indexer_wakes_for_a_change_without_losing_it() {
+        use futures::FutureExt as _;
+
+        let (sender, changes) = tokio::sync::broadcast::channel(4);
+        let mut waiting = std::pin::pin!(wait_for_change(&changes));
+        assert!(waiting.as_mut().now_or_never().is_none());
+
+        sender.send(Change::Directory).unwrap();
+
+        assert!(waiting.now_or_never().is_some());
+        assert!(wait_for_change(&changes).now_or_never().is_some());
+        assert_eq!(changes.len(), 1);
     }
 }

@@ -11,6 +11,7 @@ use quorumail_access::{
 };
 use quorumail_consensus::GroupId;
 use quorumail_mover::{Cluster, Event, Settings};
+use quorumail_polling::coarse_sleep;
 use quorumail_store::{
     Applied, Directory, MAILBOX_DATA_LEVEL, MailboxId, MoveChange, MoveId, MovePhase, MoveQuery, MoveRecord,
     MoveReply, Op, Outcome, PartitionId, Refusal, Residence, ResidenceState, Store, Timestamp, Usage,
@@ -121,7 +122,7 @@ impl LocalNode {
             let moves = if self.is_driver() { self.directory().unfinished_moves() } else { Vec::new() };
             self.metrics.set_unfinished(moves.len());
             self.metrics.set_stalled(self.activity.lock().stalled_seconds(&moves, groups::now()));
-            tokio::time::sleep(COUNT_INTERVAL).await;
+            coarse_sleep(COUNT_INTERVAL).await;
         }
     }
 }

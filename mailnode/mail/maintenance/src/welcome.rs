@@ -11,6 +11,7 @@ use quorumail_access::groups::{self, Groups};
 use quorumail_compose::{Message, Part};
 use quorumail_config::Config;
 use quorumail_message::Domain;
+use quorumail_polling::coarse_sleep;
 use quorumail_store::{LoginHistory, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, QueueId, Timestamp};
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +34,7 @@ pub async fn run(groups: Arc<Groups>, config: Arc<Config>, stop: CancellationTok
     let rounds = async {
         let mut done: HashSet<MailboxId> = HashSet::new();
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            coarse_sleep(CHECK_INTERVAL).await;
             if groups.consensus.level() < MAILBOX_DATA_LEVEL {
                 continue;
             }

@@ -110,9 +110,10 @@ impl Config {
         }
     }
 
-    /// The interval between the pulses that each node sends to each peer.
+    /// The interval between the pulses that each node sends to each peer. In production it is half a lease, and
+    /// the interval of the node's other frequent checks, so that they share a wake-up.
     pub(crate) fn pulse_interval(&self) -> Duration {
-        self.heartbeat * 2
+        self.heartbeat * 5 / 2
     }
 
     /// How long a leader waits for the reply to a heartbeat. Replies renew its lease and confirm reads, so this must

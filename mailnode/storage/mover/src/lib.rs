@@ -23,7 +23,7 @@ pub use crate::locate::{Gap, MailboxCopies};
 use crate::{driver::Driver, pace::Pace};
 
 /// How often the directory is checked for moves.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The cluster, as one node reaches it.
 pub trait Cluster: Sync {

@@ -15,6 +15,7 @@ use quorumail_config as config;
 use quorumail_consensus::{ClusterClock, PEER_STREAM_PROTOCOL};
 use quorumail_listener::tls::{client_builder, provider};
 use quorumail_message::Domain;
+use quorumail_polling::coarse_sleep;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier},
@@ -245,14 +246,8 @@ impl InternalTls {
 
 /// Looks at the files until cancelled.
 pub async fn watch(public: Arc<PublicTls>, internal: Arc<InternalTls>, stop: CancellationToken) {
-    let mut ticks = tokio::time::interval(RELOAD_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut failing = [false, false];
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = ticks.tick() => {}
-        }
+    while stop.run_until_cancelled(coarse_sleep(RELOAD_INTERVAL)).await.is_some() {
         let (p, i) = (Arc::clone(&public), Arc::clone(&internal));
         let Ok(outcomes) = tokio::task::spawn_blocking(move || [p.reload(), i.reload()]).await else {
             continue;

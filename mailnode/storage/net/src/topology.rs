@@ -14,6 +14,7 @@ use std::{
 use anyhow::Context as _;
 use quorumail_config::Config;
 use quorumail_consensus::{Consensus, Peer, Topology};
+use quorumail_polling::coarse_sleep;
 use quorumail_proto::admin::{self, GetClusterStatusRequest, admin_client::AdminClient};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -214,7 +215,7 @@ pub async fn keep(consensus: Consensus, dir: PathBuf, stop: CancellationToken) {
 /// Takes up newer topologies from the configuration file, until cancelled.
 pub async fn watch_file(consensus: Consensus, path: PathBuf, node: u64, stop: CancellationToken) {
     let mut seen = modified(&path);
-    while tokio::time::timeout(FILE_INTERVAL, stop.cancelled()).await.is_err() {
+    while stop.run_until_cancelled(coarse_sleep(FILE_INTERVAL)).await.is_some() {
         let now = modified(&path);
         if now == seen {
             continue;

@@ -15,7 +15,7 @@ use quorumail_consensus::GroupId;
 use quorumail_store::{Base, Operation};
 use tokio::time::Instant;
 
-use super::{Context, Failure, REQUEST_TIMEOUT, Warnings};
+use super::{Context, Failure, REQUEST_TIMEOUT, Warnings, is_due};
 
 /// The longest time between two listings of the repository. A shorter `coldStorage.after` replaces it.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ impl Upkeep {
     async fn poll(&mut self, context: &Context, cluster: &str) -> Result<(), Failure> {
         let after = context.mounted.cold_after().await?;
         let interval = after.map_or(POLL_INTERVAL, |after| after.min(POLL_INTERVAL));
-        if self.polled.is_some_and(|last| last.elapsed() < interval) {
+        if !is_due(self.polled, interval) {
             return Ok(());
         }
         self.polled = Some(Instant::now());

@@ -9,7 +9,7 @@ use quorumail_replica::with_remote_bodies;
 use quorumail_store::{FolderAddress, FolderId, IndexScope, IndexStep, MailboxId, Op, Store};
 
 use super::{
-    Context, Failure, REQUEST_TIMEOUT,
+    Context, Failure, REQUEST_TIMEOUT, is_due,
     throttle::{Pauses, Throttle},
 };
 
@@ -30,6 +30,11 @@ pub(super) struct Indexing {
 }
 
 impl Indexing {
+    /// Whether a run in [`IndexScope::Listing`] would scan the mailboxes now.
+    pub(super) fn is_listing_due(&self) -> bool {
+        self.scope != Some(IndexScope::Listing) || is_due(self.scanned, LISTING_INTERVAL)
+    }
+
     /// Returns whether it has indexed every mailbox. One that fails does not hold up the others.
     pub(super) async fn run(
         &mut self,
@@ -42,7 +47,7 @@ impl Indexing {
             *self = Self { scope: Some(scope), ..Self::default() };
         }
         let is_listing = scope == IndexScope::Listing;
-        if is_listing && self.scanned.is_some_and(|last| last.elapsed() < LISTING_INTERVAL) {
+        if is_listing && !self.is_listing_due() {
             return Ok(false);
         }
         self.scanned = Some(tokio::time::Instant::now());

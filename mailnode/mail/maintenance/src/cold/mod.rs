@@ -13,6 +13,7 @@ pub(crate) mod throttle;
 use std::{sync::Arc, time::Duration};
 
 use quorumail_access::{disk::Disk, groups::Groups};
+use quorumail_polling::coarse_sleep;
 use quorumail_store::{ACCOUNTS_LEVEL, Store, StoreError};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -65,9 +66,9 @@ pub fn start(
 impl Context {
     /// Waits for the next check, and until the cluster has reached the format level that these tasks need.
     async fn tick(&self) {
-        tokio::time::sleep(TICK_INTERVAL).await;
+        coarse_sleep(TICK_INTERVAL).await;
         while self.groups.consensus.level() < ACCOUNTS_LEVEL {
-            tokio::time::sleep(TICK_INTERVAL).await;
+            coarse_sleep(TICK_INTERVAL).await;
         }
     }
 
@@ -79,6 +80,12 @@ impl Context {
         let store = self.groups.store.clone();
         Ok(tokio::task::spawn_blocking(move || work(&store)).await??)
     }
+}
+
+/// Whether work that was `last` done then is due again. Ticks are exact, so the one at the end of the interval may come
+/// a moment too early, and must count.
+fn is_due(last: Option<Instant>, interval: Duration) -> bool {
+    last.is_none_or(|last| last.elapsed() + TICK_INTERVAL / 4 >= interval)
 }
 
 /// Logs a task's failures at a limited rate.

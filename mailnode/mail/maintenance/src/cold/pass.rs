@@ -47,6 +47,10 @@ impl Progress {
         if self.valid_for != valid_for {
             *self = Self { valid_for, ..Self::default() };
         }
+        // Without cold storage the base does not matter, and each read of the store wakes a thread.
+        if after.is_none() && !self.indexing.is_listing_due() {
+            return Ok(());
+        }
         let (base, is_loading) =
             context.store(move |store| Ok((store.base(group)?, store.lacks_derived(group)?))).await?;
         if is_loading {

@@ -10,6 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use quorumail_access::{disk::Disk, groups};
+use quorumail_polling::coarse_sleep;
 use quorumail_store::{Base, BodyId, RemotePage, Store, Timestamp};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -87,8 +88,12 @@ impl CopyBack {
         let pause = CHECK_INTERVAL.max(began.elapsed() * RECOUNT_FACTOR);
         *self.progress.lock() = Progress { counted: Some(scope.clone()), problem: None };
         let work = async {
+            // Without a base, no body can become remote.
+            if scope.groups.is_empty() {
+                return std::future::pending::<()>().await;
+            }
             if pending.is_empty() {
-                return sleep(pause).await;
+                return coarse_sleep(pause).await;
             }
             let losses = self.health.metrics.damaged_bodies.get();
             self.copy_all(&scope, pending).await;
@@ -112,7 +117,7 @@ impl CopyBack {
 
     async fn wait_for_change(&self, scope: &Scope) -> Result<(), Problem> {
         loop {
-            sleep(CHECK_INTERVAL).await;
+            coarse_sleep(CHECK_INTERVAL).await;
             if self.scope().await? != *scope {
                 return Ok(());
             }

@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorumail_backup::{BackupId, BadPacks, BaseReader, Manifest, RepositoryError};
+use quorumail_polling::coarse_sleep;
 use quorumail_store::{Base, BodyId, Store};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{Problem, blocking, health::Health};
 use crate::mounted::Mounted;
@@ -22,7 +23,7 @@ const PAUSE_FACTOR: u32 = 300;
 pub(super) async fn watch(health: Arc<Health>, store: Store, mounted: Mounted) {
     let (mut checked, mut due) = (Vec::new(), Instant::now());
     loop {
-        sleep(TICK_INTERVAL).await;
+        coarse_sleep(TICK_INTERVAL).await;
         if health.metrics.bodies.get() <= 0 {
             health.set_lost(None);
             continue;

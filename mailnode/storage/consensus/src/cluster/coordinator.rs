@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use quorumail_polling::coarse_sleep;
 use quorumail_proto::peer::{Led, ReplicaRequest, ReshapeRequest, SurveyRequest};
 
 use crate::cluster::layout::Layout;
@@ -125,7 +126,7 @@ impl Coordinator {
         let mut changes = self.core.topology.subscribe();
         loop {
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
+                () = coarse_sleep(pause) => {}
                 // The sender lives as long as the node.
                 _ = changes.changed() => {}
                 () = self.core.growth_requested.notified() => {}

@@ -21,7 +21,7 @@ use crate::node_core::Core;
 /// The interval between verdicts.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A peer counts as heard until it has missed this many pulses.
-const MISSED_PULSES: u32 = 5;
+const MISSED_PULSES: u32 = 4;
 /// How long leadership has to move to a node that this one reaches, before this one leaves the Service.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A node with a full disk leaves the Service after this long. By then it knows whether the others have filled up too.

@@ -16,36 +16,41 @@ use std::{
 
 use crate::{StoreError, database::recovery};
 
+/// From a commit to its write-back.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Writes back until it is dropped.
 pub(crate) struct WriteBack {
     dirty: Arc<AtomicBool>,
-    _stop: mpsc::Sender<()>,
+    /// Wakes the thread when `dirty` is set, and ends it when dropped.
+    wake: mpsc::SyncSender<()>,
 }
 
 impl WriteBack {
     /// For the index in `dir`.
     pub(crate) fn start(dir: PathBuf) -> io::Result<Self> {
-        let (stop, stopped) = mpsc::channel::<()>();
+        let (wake, woken) = mpsc::sync_channel::<()>(1);
         let dirty = Arc::new(AtomicBool::new(false));
         let noted = dirty.clone();
         thread::Builder::new().name("write-back".to_owned()).spawn(move || {
-            while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                if noted.swap(false, Ordering::Relaxed)
-                    && let Err(error) = write_back(&dir)
-                {
+            while woken.recv().is_ok() && woken.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected)
+            {
+                noted.store(false, Ordering::Relaxed);
+                if let Err(error) = write_back(&dir) {
                     // The next checkpoint fails too: a write error is reported on every open descriptor of the file.
                     tracing::warn!(%error, "the index's journal could not be written back");
                 }
             }
         })?;
-        Ok(Self { dirty, _stop: stop })
+        Ok(Self { dirty, wake })
     }
 
     /// Notes that there is something to write.
     pub(crate) fn committed(&self) {
-        self.dirty.store(true, Ordering::Relaxed);
+        if !self.dirty.swap(true, Ordering::Relaxed) {
+            // A full channel wakes the thread as well.
+            let _ = self.wake.try_send(());
+        }
     }
 }
 
