@@ -15,6 +15,7 @@ mod base;
 mod blocks;
 mod bucket;
 mod bucket_config;
+mod checkpoint;
 mod chunks;
 mod clocks;
 mod config;

@@ -1,6 +1,6 @@
 //! The blobs that an incremental backup can reuse from its parent.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use crate::{
     GroupManifest, PackId, PackUse, Repository, RepositoryError,
@@ -17,7 +17,8 @@ const RUNS_REMEMBERED: usize = 16;
 /// The parent of a group's backup.
 pub(crate) struct Parent {
     pub(crate) root: GroupRoot,
-    pub(crate) root_blob: BlobRef,
+    /// `None` for a checkpoint.
+    pub(crate) root_blob: Option<BlobRef>,
     /// Length of each pack that may be referred to again.
     packs: HashMap<PackId, u64>,
     chunks: HashMap<Hash, usize>,
@@ -48,8 +49,22 @@ impl Parent {
             }
             Err(error) => return Err(error),
         };
+        Ok(Some(Self::new(root, Some(root_blob), packs)))
+    }
+
+    /// The attempt that wrote the checkpoint has already replaced the packs with little live data.
+    pub(crate) async fn from_checkpoint(
+        repository: &Repository,
+        root: GroupRoot,
+    ) -> Result<Self, RepositoryError> {
+        let packs = root.packs.iter().map(|pack| (pack.id, pack.bytes)).collect();
+        let packs = intact_packs(repository, packs).await?;
+        Ok(Self::new(root, None, packs))
+    }
+
+    fn new(root: GroupRoot, root_blob: Option<BlobRef>, packs: HashMap<PackId, u64>) -> Self {
         let chunks = root.chunks.iter().enumerate().map(|(number, chunk)| (chunk.hash, number)).collect();
-        Ok(Some(Self { root, root_blob, packs, chunks }))
+        Self { root, root_blob, packs, chunks }
     }
 
     /// The length of a pack that may be referred to again.
@@ -125,14 +140,24 @@ impl Parent {
     }
 }
 
-/// The parent's packs that exist, have no known damage, and contain enough live data.
+/// Those of `packs` that exist with the given length, and are neither damaged nor retired.
+async fn intact_packs(
+    repository: &Repository,
+    mut packs: HashMap<PackId, u64>,
+) -> Result<HashMap<PackId, u64>, RepositoryError> {
+    let there = repository.pack_sizes(|pack| packs.contains_key(&pack)).await?;
+    let unusable = repository.unusable_packs().await?;
+    packs.retain(|pack, bytes| there.get(pack).copied() == Some(*bytes) && !unusable.contains(pack));
+    Ok(packs)
+}
+
+/// The parent's packs that are intact and contain enough live data.
 async fn usable_packs(
     repository: &Repository,
     parent: &GroupManifest,
 ) -> Result<HashMap<PackId, u64>, RepositoryError> {
-    let wanted: HashSet<PackId> = parent.packs.iter().map(|used| used.pack).collect();
-    let there = repository.pack_sizes(|pack| wanted.contains(&pack)).await?;
-    let unusable = repository.unusable_packs().await?;
+    let wanted = parent.packs.iter().map(|used| (used.pack, used.bytes)).collect();
+    let intact = intact_packs(repository, wanted).await?;
     let is_shared = |used: &PackUse, live_bytes: u64| {
         live_bytes.saturating_mul(100) >= used.bytes.saturating_mul(SHARED_PERCENT)
     };
@@ -143,9 +168,7 @@ async fn usable_packs(
     };
     let usable = parent.packs.iter().filter(|used| {
         let live_bytes = of_all.get(&used.pack).copied().unwrap_or(used.live_bytes);
-        there.get(&used.pack) == Some(&used.bytes)
-            && !unusable.contains(&used.pack)
-            && is_shared(used, live_bytes)
+        intact.contains_key(&used.pack) && is_shared(used, live_bytes)
     });
     Ok(usable.map(|used| (used.pack, used.bytes)).collect())
 }

@@ -1,8 +1,8 @@
 //! Pruning deletes expired or explicitly named backups, and then the data that no backup refers to.
 //!
 //! Manifests are deleted before packs, so an interrupted prune leaves only unreferenced objects, which the next one
-//! deletes. An unreferenced pack may belong to a backup in progress: it is kept for a grace period, and no backup runs
-//! during a prune. Pinned backups always stay.
+//! deletes. An unreferenced pack may belong to an unfinished backup: it is kept for a grace period after it or its
+//! checkpoint was written, and no backup runs during a prune. Pinned backups always stay.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -17,6 +17,7 @@ use quorumail_store::Timestamp;
 use crate::{
     BackupId, BackupInfo, Lease, Manifest, PackId, Pin, Repository, RepositoryError, Unreadable,
     archive::{self, RunInfo, Window},
+    checkpoint::{CHECKPOINTS, Checkpoint},
     inventory::windows_from,
     lease::LeaseKind,
     objects::Listed,
@@ -396,6 +397,24 @@ impl Pruning<'_> {
         Ok(())
     }
 
+    /// Deletes the old checkpoints, and returns the packs of the others.
+    async fn checkpoints(&self, old_before: Timestamp) -> Result<HashSet<PackId>, RepositoryError> {
+        let (mut packs, mut going) = (HashSet::new(), Vec::new());
+        let mut listed = self.repository.0.objects.list(CHECKPOINTS).await?;
+        listed.retain(|found| Checkpoint::is_object(&found.name));
+        for found in listed {
+            if found.modified <= old_before {
+                going.push(found.name);
+            } else if let Some(checkpoint) = Checkpoint::read(self.repository, &found.name).await? {
+                packs.extend(checkpoint.root.packs.iter().map(|pack| pack.id));
+            }
+        }
+        if let Err(error) = self.remove(CHECKPOINTS, None, going).await {
+            tracing::info!(%error, "old checkpoints remain in the repository");
+        }
+        Ok(packs)
+    }
+
     async fn packs(
         &self,
         staying: &[CompactBackup],
@@ -405,13 +424,14 @@ impl Pruning<'_> {
         let is_used = |pack: PackId| {
             numbers.known(pack).is_some_and(|number| staying.iter().any(|backup| backup.uses(number)))
         };
+        let unfinished = self.checkpoints(old_before).await?;
         let looked_through = &self.repository.0.looked_through;
         looked_through.total.fetch_add(numbers.len(), Ordering::Relaxed);
         let fate = |found: &Listed| {
             looked_through.packs.fetch_add(1, Ordering::Relaxed);
             match PackId::from_object(&found.name).filter(|pack| !is_used(*pack)) {
                 None => Verdict::Keep,
-                Some(_) if found.modified > old_before => Verdict::Defer,
+                Some(pack) if found.modified > old_before || unfinished.contains(&pack) => Verdict::Defer,
                 Some(pack) => Verdict::Delete(Some(format!("damaged/{pack}"))),
             }
         };

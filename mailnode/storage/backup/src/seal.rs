@@ -48,6 +48,7 @@ pub(crate) enum Kind {
     Lineage = 13,
     Tip = 14,
     Proof = 15,
+    Checkpoint = 16,
 }
 
 impl Kind {

@@ -20,6 +20,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use crate::{
     BaseReader, Counts, GroupManifest, PackId, PackUse, Repository, RepositoryError,
     background::{background, processor_time},
+    checkpoint::{Checkpoint, MIN_CHECKPOINT_BYTES},
     chunks,
     format::{
         self, BlobRef, BodyRun, ChunkEntry, GroupRoot, Hash, PackBytes, RUN_BODIES, RunBody, RunEntry, encode,
@@ -96,7 +97,7 @@ impl<P: Fn(Progress)> Shared<P> {
 
 /// Backs up a group's current state, at one position of its log. The caller must hold a [`Lease`](crate::Lease) until
 /// the backup is finished. The backup does not exist before [`Repository::finish`]. A cancelled or failed call leaves
-/// packs, which the next backup can reuse, and which a prune deletes after the grace period.
+/// packs and a checkpoint, from which the next backup continues, and which a prune deletes after the grace period.
 ///
 /// # Errors
 /// See [`RepositoryError`]: the repository's, the store's, [`RepositoryError::Cancelled`] and
@@ -145,12 +146,14 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
         total_bytes: AtomicU64::new(0),
         report,
     });
-    let (packs, mut finished) = mpsc::channel::<(PackId, Bytes)>(PACKS);
+    let (packs, mut finished) = mpsc::channel::<Upload>(PACKS);
     let (give_back, buffers) = mpsc::channel::<Vec<u8>>(PACKS);
     for _ in 0..PACKS {
         give_back.try_send(Vec::new()).expect("there is room for all buffers");
     }
+    let checkpoint = Checkpoint::object(source.cluster_uid, source.group);
     let work = {
+        let (checkpoint, parent_root) = (checkpoint.clone(), parent.and_then(|parent| parent.root));
         let (repository, shared) = (repository.clone(), Arc::clone(&shared));
         let (store, group, cluster_uid) = (source.store.clone(), source.group, source.cluster_uid.to_owned());
         let (parent, log_index, runtime) = (parent.cloned(), source.log_index, Handle::current());
@@ -182,7 +185,13 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
             // The base is a valid parent even if a predecessor took it: this log continues its body ids.
             let candidates =
                 parent.filter(|parent| parent.cluster_uid == cluster_uid).into_iter().chain(base_manifest);
-            let parent = io.first_usable_parent(candidates, group, log_index)?;
+            let resumed = io.ask(move |repository| async move {
+                Checkpoint::resume(&repository, &checkpoint, parent_root, log_index).await
+            })?;
+            let parent = match resumed {
+                None => io.first_usable_parent(candidates, group, log_index)?,
+                resumed => resumed,
+            };
             let taker = Taker::new(io, reader, parent, base, is_first, &shared);
             let manifest = GroupManifest {
                 group,
@@ -195,10 +204,17 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
                 packs: Vec::new(),
                 uploaded_bytes: 0,
             };
-            taker.run(manifest)
+            taker.run(manifest, parent_root)
         })
     };
-    while let Some((id, bytes)) = finished.recv().await {
+    while let Some(upload) = finished.recv().await {
+        let (id, bytes) = match upload {
+            Upload::Pack(id, bytes) => (id, bytes),
+            Upload::Checkpoint(plain) => {
+                repository.write_record(&checkpoint, Kind::Checkpoint, plain).await?;
+                continue;
+            }
+        };
         let len = bytes.len() as u64;
         repository.0.objects.put(&id.object(), bytes.clone()).await?;
         // After the last pack, the receiver may be gone.
@@ -211,11 +227,17 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
     Ok(manifest)
 }
 
+/// Uploads are written in order, so a checkpoint follows the packs that it refers to.
+enum Upload {
+    Pack(PackId, Bytes),
+    Checkpoint(Vec<u8>),
+}
+
 /// Connects the thread that reads the store to the async runtime and the repository.
 struct Io {
     repository: Repository,
     runtime: Handle,
-    packs: mpsc::Sender<(PackId, Bytes)>,
+    packs: mpsc::Sender<Upload>,
     /// The buffers of uploaded packs, for reuse.
     buffers: mpsc::Receiver<Vec<u8>>,
     /// Bytes compressed since the last check of the rate limit.
@@ -316,6 +338,8 @@ impl Io {
 struct Packer {
     open: Option<PackWriter>,
     sizes: HashMap<PackId, u64>,
+    /// The sum of `sizes`.
+    closed_bytes: u64,
 }
 
 impl Packer {
@@ -340,8 +364,9 @@ impl Packer {
         let Some(writer) = self.open.take() else { return Ok(()) };
         let (id, bytes) = writer.finish();
         self.sizes.insert(id, bytes.len() as u64);
+        self.closed_bytes += bytes.len() as u64;
         // The channel closes when the backup is cancelled.
-        io.packs.blocking_send((id, bytes)).map_err(|_| RepositoryError::Cancelled)
+        io.packs.blocking_send(Upload::Pack(id, bytes)).map_err(|_| RepositoryError::Cancelled)
     }
 }
 
@@ -406,15 +431,24 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         }
     }
 
-    fn run(mut self, mut manifest: GroupManifest) -> Result<GroupManifest, RepositoryError> {
+    fn run(
+        mut self,
+        mut manifest: GroupManifest,
+        parent_root: Option<BlobRef>,
+    ) -> Result<GroupManifest, RepositoryError> {
         if manifest.position.is_empty() {
             return Ok(manifest);
         }
         self.take_state()?;
         self.take_derived()?;
-        self.take_bodies()?;
+        self.take_bodies(parent_root, manifest.log_index)?;
         self.state.close(&self.io)?;
         self.bodies.close(&self.io)?;
+        // Other groups may still fail. A resumed checkpoint is renewed, so that a prune keeps its packs.
+        let is_resumed = self.parent.as_ref().is_some_and(|parent| parent.root_blob.is_none());
+        if is_resumed || self.bodies.closed_bytes >= MIN_CHECKPOINT_BYTES {
+            self.checkpoint(parent_root, manifest.log_index)?;
+        }
         let root = self.take_root()?;
         manifest.root = Some(root);
         manifest.counts = self.counts;
@@ -484,13 +518,22 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         Ok(())
     }
 
-    fn take_bodies(&mut self) -> Result<(), RepositoryError> {
-        let mut range = Vec::<StoredBody>::new();
+    fn take_bodies(&mut self, parent_root: Option<BlobRef>, log_index: u64) -> Result<(), RepositoryError> {
+        let (mut range, mut saved_bytes) = (Vec::<StoredBody>::new(), 0);
+        // A checkpoint replaces the parent, so it must reach at least as far.
+        let last_range = |root: &GroupRoot| root.runs.last().map(|run| run.range);
+        let parent_range = self.parent.as_ref().and_then(|parent| last_range(&parent.root));
         while let Some(body) = self.reader.next_body()? {
             self.io.yield_if_busy()?;
             if range.first().is_some_and(|first| first.id.0 / RUN_BODIES != body.id.0 / RUN_BODIES) {
                 self.add_run(&range)?;
                 range.clear();
+                if Checkpoint::is_due(self.bodies.closed_bytes, saved_bytes)
+                    && last_range(&self.root) >= parent_range
+                {
+                    self.checkpoint(parent_root, log_index)?;
+                    saved_bytes = self.bodies.closed_bytes;
+                }
             }
             range.push(body);
         }
@@ -707,13 +750,26 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         Ok(blob)
     }
 
+    fn checkpoint(&mut self, parent: Option<BlobRef>, log_index: u64) -> Result<(), RepositoryError> {
+        self.state.close(&self.io)?;
+        self.bodies.close(&self.io)?;
+        let chunks = self.root.chunks.iter().map(|chunk| ChunkEntry { first_key: Vec::new(), ..*chunk });
+        let root = GroupRoot { packs: self.packs(), chunks: chunks.collect(), runs: self.root.runs.clone() };
+        let upload = Upload::Checkpoint(encode(&Checkpoint { parent, log_index, root }));
+        self.io.packs.blocking_send(upload).map_err(|_| RepositoryError::Cancelled)
+    }
+
+    /// The packs that are referred to so far, which must all be closed.
+    fn packs(&self) -> Vec<PackBytes> {
+        self.table.iter().map(|(id, _)| PackBytes { id, bytes: self.bytes_of(id) }).collect()
+    }
+
     fn take_root(&mut self) -> Result<BlobRef, RepositoryError> {
-        let packs = self.table.iter().map(|(id, _)| PackBytes { id, bytes: self.bytes_of(id) });
-        self.root.packs = packs.collect();
+        self.root.packs = self.packs();
         let encoded = encode(&self.root);
         let hash = self.io.keys().hash(&encoded);
-        let same = self.parent.as_ref().filter(|parent| parent.root_blob.hash == hash);
-        let blob = match same.and_then(|parent| parent.usable(parent.root_blob)) {
+        let same = self.parent.as_ref().and_then(|parent| parent.usable(parent.root_blob?));
+        let blob = match same.filter(|blob| blob.hash == hash) {
             Some(blob) => blob,
             None => {
                 let blob = self.state.add(&mut self.io, Kind::Root, hash, &encoded)?;

@@ -6,6 +6,7 @@ mod ancestry;
 mod archive;
 mod backups;
 mod bases;
+mod checkpoints;
 mod damage;
 mod derived;
 mod erasure;
