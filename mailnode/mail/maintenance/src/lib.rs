@@ -29,6 +29,7 @@ pub mod read_failures;
 pub mod remote;
 pub mod repairer;
 pub mod retention;
+mod scrub_progress;
 pub mod scrubber;
 pub mod startup;
 pub mod takeover;

@@ -6,14 +6,14 @@
 
 use std::{
     collections::{BTreeSet, HashSet},
-    fs, io,
+    iter,
     ops::ControlFlow,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use quorumail_config as config;
@@ -22,10 +22,13 @@ use quorumail_journal::{Journal, Position};
 use quorumail_polling::poll_pause;
 use quorumail_replica::{Looked, Rot, leave_behind, look};
 use quorumail_store::{Findings, JournalBodies, Repair as _, Store};
-use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::{pacer::Pacer, repairer::Repairer};
+use crate::{
+    pacer::Pacer,
+    repairer::Repairer,
+    scrub_progress::{Cursor, ScrubProgress, unix_seconds},
+};
 
 /// Between looks while no pass is under way.
 const LOOK: Duration = Duration::from_secs(1);
@@ -37,8 +40,6 @@ const YIELD: u64 = 4;
 const REMEMBERED: usize = 65_536;
 /// Name of the file that tells how far a pass has come.
 const FILE: &str = "scrub.yaml";
-/// Version of that file.
-const VERSION: u32 = 1;
 
 /// What scrubbing did since the start.
 #[derive(Debug, Default)]
@@ -59,15 +60,38 @@ pub struct Totals {
     pub open: AtomicU64,
     /// When the last full pass ended, in Unix seconds; zero: none has.
     finished: AtomicU64,
+    /// The sealed segments when the pass began or was resumed; zero while none is under way.
+    segments: AtomicU64,
+    /// Those of them that the pass has read.
+    read_segments: AtomicU64,
+    /// Bytes of the index that the current pass has read.
+    pub(crate) index_bytes: AtomicU64,
+    /// Like `finished`, for the index.
+    pub(crate) index_finished: AtomicU64,
 }
 
 impl Totals {
     /// Seconds since the last full pass; none when there was none.
     pub fn last_pass_age(&self) -> Option<u64> {
-        match self.finished.load(Relaxed) {
-            0 => None,
-            finished => Some(unix_seconds().saturating_sub(finished)),
-        }
+        age(&self.finished)
+    }
+
+    /// The same for the index.
+    pub(crate) fn last_index_pass_age(&self) -> Option<u64> {
+        age(&self.index_finished)
+    }
+
+    /// The share of the segments that the current pass has read; none between passes.
+    pub(crate) fn pass_ratio(&self) -> Option<f64> {
+        let (read, all) = (self.read_segments.load(Relaxed), self.segments.load(Relaxed));
+        (all > 0).then(|| read.min(all) as f64 / all as f64)
+    }
+}
+
+fn age(finished: &AtomicU64) -> Option<u64> {
+    match finished.load(Relaxed) {
+        0 => None,
+        finished => Some(unix_seconds().saturating_sub(finished)),
     }
 }
 
@@ -91,63 +115,12 @@ pub struct Scrubbing {
     pub totals: Arc<Totals>,
 }
 
-/// How far a pass has come.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Progress {
-    version: u32,
-    /// The number of the segment to go on with; zero while no pass is under way.
-    next: u64,
-    /// When the pass began, or the last one did; in Unix seconds.
-    begun: u64,
-    /// When the last full pass ended; zero when none has.
-    finished: u64,
+/// The number of the segment to continue with.
+impl Cursor for u64 {
+    const FILE: &'static str = FILE;
 }
 
-fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
-}
-
-impl Progress {
-    fn new() -> Self {
-        Self { version: VERSION, next: 0, begun: 0, finished: 0 }
-    }
-
-    /// What the file says. It only saves work, so one that cannot be understood is as good as none.
-    fn load(dir: &Path) -> Self {
-        let text = match fs::read_to_string(dir.join(FILE)) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Self::new(),
-            Err(error) => {
-                tracing::warn!(%error, FILE, "failed to read the scrub progress; restarting the scrub");
-                return Self::new();
-            }
-        };
-        match serde_yaml::from_str::<Self>(&text) {
-            Ok(progress) if progress.version == VERSION => progress,
-            _ => {
-                tracing::warn!(FILE, "failed to parse the scrub progress; restarting the scrub");
-                Self::new()
-            }
-        }
-    }
-
-    /// Not synced: what a crash takes of it is read again.
-    fn save(&self, dir: &Path) {
-        let text = serde_yaml::to_string(self).expect("numbers can always be written as YAML");
-        let new = dir.join(format!("{FILE}.new"));
-        let saved = fs::write(&new, text).and_then(|()| fs::rename(&new, dir.join(FILE)));
-        if let Err(error) = saved {
-            tracing::warn!(%error, FILE, "failed to save the scrub progress");
-        }
-    }
-
-    /// Whether there is something to read now.
-    fn is_due(&self, every: Duration, now: u64) -> bool {
-        // A clock that was set back must not stop it for long.
-        self.next > 0 || now < self.begun || now - self.begun >= every.as_secs()
-    }
-}
+type Progress = ScrubProgress<u64>;
 
 impl Scrubbing {
     /// Runs until cancelled.
@@ -207,6 +180,9 @@ impl Scrubbing {
         if progress.next == 0 {
             progress.begun = unix_seconds();
         }
+        if progress.next == 0 || self.totals.segments.load(Relaxed) == 0 {
+            self.count_segments(progress.next);
+        }
         let mut pacer = Pacer::start();
         let mut next = |bytes: u64| -> ControlFlow<()> {
             self.totals.bytes.fetch_add(bytes, Relaxed);
@@ -218,6 +194,7 @@ impl Scrubbing {
                 progress.next = 0;
                 progress.finished = unix_seconds();
                 self.totals.finished.store(progress.finished, Relaxed);
+                self.totals.segments.store(0, Relaxed);
                 tracing::info!(
                     seconds = progress.finished.saturating_sub(progress.begun),
                     "journal scrub completed"
@@ -230,6 +207,7 @@ impl Scrubbing {
                     return None;
                 }
                 progress.next = segment + 1;
+                self.totals.read_segments.fetch_add(1, Relaxed);
                 rotten
             }
             Err(reason) => {
@@ -240,6 +218,15 @@ impl Scrubbing {
         };
         progress.save(&self.dir);
         rotten
+    }
+
+    /// Counts the sealed segments, and those before `next` as read.
+    fn count_segments(&self, next: u64) {
+        let sealed = iter::successors(self.journal.next_sealed(0), |last| self.journal.next_sealed(last + 1));
+        let (read, all) =
+            sealed.fold((0, 0), |(read, all), number| (read + u64::from(number < next), all + 1));
+        self.totals.read_segments.store(read, Relaxed);
+        self.totals.segments.store(all, Relaxed);
     }
 
     /// Has what is lost in a segment repaired.
@@ -303,6 +290,8 @@ impl Scrubbing {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

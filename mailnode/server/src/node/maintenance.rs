@@ -68,7 +68,8 @@ impl Maintenance {
         tokio::spawn(repairs.run(rest.clone()));
         tokio::spawn(scrubbing.run_at(sizer.rate(|sizing| sizing.scrub_rate), rest.clone()));
         let scrub_rate = sizer.rate(|sizing| sizing.scrub_rate);
-        let index_scrub = index_scrubber::run(store.clone(), config.scrub.every, scrub_rate);
+        let (dir, totals) = (config.data_dir.clone(), Arc::clone(&maintenance.scrub));
+        let index_scrub = index_scrubber::run(store.clone(), dir, totals, config.scrub.every, scrub_rate);
         tokio::spawn(rest.clone().run_until_cancelled_owned(index_scrub));
         let failures =
             read_failures::watch(consensus.clone(), store.clone(), Arc::clone(&maintenance.repairer));

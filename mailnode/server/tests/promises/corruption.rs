@@ -205,6 +205,7 @@ async fn rot_in_a_sealed_segment_is_found_and_repaired_and_the_log_leaves_it_beh
     }
     let metrics = cluster.get(1, "/metrics").await.unwrap().1;
     assert!(metrics.contains("quorumail_scrub_last_pass_age_seconds"), "{metrics}");
+    assert!(metrics.contains("quorumail_index_scrub_last_pass_age_seconds"), "{metrics}");
     send(&cluster, &text(7)).await;
     assert_readable(&cluster, 1, 7).await;
 }

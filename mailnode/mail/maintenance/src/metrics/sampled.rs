@@ -55,6 +55,15 @@ pub fn sample_corruption(text: &mut Exposition, scrub: &scrubber::Totals, repair
         text.gauge("scrub_last_pass_age_seconds", "Time since the last complete scrub of the journal.")
             .value(age);
     }
+    if let Some(ratio) = scrub.pass_ratio() {
+        text.gauge("scrub_pass_ratio", "Share of the journal that the current scrub has read.").value(ratio);
+    }
+    text.gauge("index_scrub_pass_bytes", "Bytes of the index that the current scrub has read.")
+        .value(scrub.index_bytes.load(Relaxed));
+    if let Some(age) = scrub.last_index_pass_age() {
+        text.gauge("index_scrub_last_pass_age_seconds", "Time since the last complete scrub of the index.")
+            .value(age);
+    }
     text.counter("scrub_rotten_records_total", "Corrupt records that the scrubber has detected.")
         .labelled("kind", "body", scrub.bodies.load(Relaxed))
         .labelled("kind", "log", scrub.log.load(Relaxed))
