@@ -55,6 +55,10 @@ pub struct VerificationStatus {
     #[schemars(schema_with = "crate::schema::time")]
     pub next: Option<Time>,
 
+    /// How far a long verification has come, for each copy that it reads. The next one continues there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub progress: Vec<String>,
+
     /// Describes the fork of the cluster's history, if its volumes were rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<String>,

@@ -73,6 +73,53 @@ def test_what_cannot_be_read_is_unknown_and_keeps_the_last_proven_instant(sites)
     assert all(copies[name]["provenUntil"] == proven[name]["provenUntil"] for name in proven)
 
 
+def read_one_step(sites, site):
+    """A full verification that reads one message on the replicas, or one page of the backup."""
+    process = sites.bucket.start(["verify", "--full", "--read-for", "0"], site)
+    verified = json.loads(process.communicate(timeout=TIMEOUT)[0])
+    assert (process.returncode == 0) == (verified["result"] == "equal" and not verified["isOutOfTime"])
+    return verified
+
+
+@pytest.mark.long
+def test_a_full_verification_continues_after_its_time_limit_and_a_restart(sites):
+    primary = sites.primary()
+    for subject in ["first", "second", "third"]:
+        primary.deliver(subject)
+    mail.wait_for(lambda: len(primary.tokens()) == 3, what="the deliveries")
+    sites.bucket.backup(primary)
+    before = [copy["fullyReadAt"] for copy in primary.verify().values()]
+
+    verified = read_one_step(sites, primary)
+
+    began = verified["copies"][0]["checkedAt"]
+    assert verified["isOutOfTime"] and verified["result"] == "equal"
+    primary = sites.restart(primary).wait_ready(TIMEOUT)
+    assert [reading["beganAt"] for reading in primary.status()["verification"]["unfinished"]] == [began] * 2
+    for _ in range(30):
+        assert verified["copies"][1]["fullyReadAt"] == before[1]
+        verified = read_one_step(sites, primary)
+        if not verified["isOutOfTime"]:
+            break
+    assert [copy["fullyReadAt"] for copy in verified["copies"]] == [began] * 2
+    assert "unfinished" not in primary.status()["verification"]
+
+
+@pytest.mark.long
+def test_a_continued_verification_finds_corruption_in_what_was_left_unread(sites):
+    primary = sites.primary()
+    for subject in ["first", "second", "corrupt"]:
+        primary.deliver(subject, size=SHORT)
+    mail.wait_for(lambda: len(primary.tokens()) == 3, what="the deliveries")
+    primary.corrupt("corrupt")
+    [replicas] = primary.command("verify", "--full", "--read-for", "0", check=False)["copies"]
+    assert (replicas["result"], replicas["fullyReadAt"]) == ("equal", None)
+
+    [replicas] = primary.command("verify", "--full", check=False)["copies"]
+
+    assert (replicas["result"], replicas["mailboxes"], replicas["fullyReadAt"]) == ("differs", [ALICE], None)
+
+
 @pytest.mark.long
 def test_a_damaged_archive_differs_until_the_next_backup(sites):
     primary = sites.primary()

@@ -28,6 +28,9 @@ pub(super) struct VerifyArgs {
     /// Seconds to wait for the archive, and then for standbys, to catch up.
     #[arg(long, value_name = "SECONDS", default_value_t = 180)]
     wait: u32,
+    /// Stop reading messages after this time. The next verification continues there [default: no limit].
+    #[arg(long, value_name = "SECONDS", conflicts_with = "backup")]
+    read_for: Option<u32>,
     /// Verify nothing, and remove the results for a repository that is no longer used.
     #[arg(long, value_name = "REPOSITORY", conflicts_with_all = ["full", "backup"])]
     forget: Option<String>,
@@ -52,6 +55,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &VerifyArgs) -> R
     let mut options = VerifyOptions::default();
     (options.repository, options.backup) = (args.from.config(target).await?, args.backup.clone());
     (options.full, options.wait) = (args.full, Duration::from_secs(args.wait.into()));
+    options.read_for = args.read_for.map(|seconds| Duration::from_secs(seconds.into()));
     let unknown = |reason: String| Failure::Failed(format!("the result is unknown: {reason}"));
     let admin = target.connect().await?;
     let bar = Bar::counting();
@@ -72,6 +76,9 @@ pub(super) async fn run(target: &Target, format: Format, args: &VerifyArgs) -> R
         copies.map(|copy| copy.copy.name()).collect::<Vec<_>>().join(", ")
     };
     match verified.result {
+        Verdict::Equal if verified.is_out_of_time => Err(Failure::Failed(
+            "not all messages were read within --read-for; repeat the command to continue".to_owned(),
+        )),
         Verdict::Equal => Ok(()),
         Verdict::Differs => Err(Failure::Failed(format!("these copies differ: {}", with(Verdict::Differs)))),
         _ => {
@@ -110,6 +117,9 @@ pub(super) fn summary(proofs: &Proofs, now: jiff::Timestamp) -> String {
         [] => "proven: no copy yet; see `quorumail verify`\n".to_owned(),
         used => format!("proven: {}\n", used.iter().map(copy).collect::<Vec<_>>().join(", ")),
     };
+    for reading in &proofs.unfinished {
+        let _ = writeln!(text, "note: {reading}");
+    }
     if let Some(fork) = proofs.fork.as_ref().filter(|fork| fork.is_recent(now)) {
         let _ = writeln!(text, "note: {fork}");
     }
@@ -160,6 +170,9 @@ fn describe(verified: &Verified, has_repository: bool) -> String {
         text += "\nbackups, the archive and standbys were not compared; add --from or --policy";
     } else if !absent.is_empty() {
         let _ = write!(text, "\nthis repository has no running {} to compare", absent.join(" and no "));
+    }
+    for reading in &verified.unfinished {
+        let _ = write!(text, "\nnote: {reading}");
     }
     if let Some(fork) = &verified.fork {
         let _ = write!(text, "\nnote: {fork}");

@@ -5,7 +5,11 @@ use std::{sync::Arc, time::Duration};
 use quorumail_access::groups::Groups;
 use quorumail_backup::{Cluster, Repository};
 use quorumail_consensus::GroupId;
-use quorumail_maintenance::{archiver::Archiver, digests, history};
+use quorumail_maintenance::{
+    archiver::Archiver,
+    digests::{self, BodyScan},
+    history,
+};
 use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
@@ -105,17 +109,22 @@ async fn digest(
     store: Store,
     watch: MarkWatch,
     request: DigestGroupRequest,
+    scan: Arc<BodyScan>,
 ) -> Result<DigestGroupProgress, Status> {
     let capture = tokio::time::timeout(MARK_TIMEOUT, watch.wait(request.group)).await;
     let capture = capture.map_err(|_| Status::unavailable("the mark did not reach this replica in time"))?;
     drop(watch);
-    let report = digests::examine(&store, request.group, capture, request.read_bodies)
-        .await
-        .map_err(Status::data_loss)?;
+    let report =
+        digests::examine_with(&store, request.group, capture, request.read_bodies.then(|| Arc::clone(&scan)))
+            .await
+            .map_err(Status::data_loss)?;
     Ok(message!(DigestGroupProgress {
         digest: report.digest.encode(),
         repaired_bodies: report.repaired,
         bad_bodies: report.bad.into_iter().map(|body| body.0).collect(),
+        intact_below: scan.intact_below().0,
+        has_unread_bodies: report.has_unread_bodies,
+        read_micros: u64::try_from(report.read_time.as_micros()).unwrap_or(u64::MAX),
     }))
 }
 
@@ -177,11 +186,15 @@ impl Verification for VerificationService {
         let watch = self.groups.store.watch_marks(Some(mark_id(&request.mark)?));
         // The verification will wait for the mark in the archive.
         self.archiver.hurry();
-        let (work, stop) = (digest(self.groups.store.clone(), watch, request), self.stop.clone());
+        let limit = request.read_limit_micros.map(Duration::from_micros);
+        let scan = Arc::new(BodyScan::new(BodyId(request.read_from), limit));
+        let (work, stop) =
+            (digest(self.groups.store.clone(), watch, request, Arc::clone(&scan)), self.stop.clone());
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
+            let heartbeat = || message!(DigestGroupProgress { intact_below: scan.intact_below().0 });
             let heartbeats = async {
-                while sender.send(Ok(DigestGroupProgress::default())).await.is_ok() {
+                while sender.send(Ok(heartbeat())).await.is_ok() {
                     tokio::time::sleep(HEARTBEAT_INTERVAL).await;
                 }
             };

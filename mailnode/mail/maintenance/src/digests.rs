@@ -2,6 +2,10 @@
 
 use std::{
     collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -30,6 +34,10 @@ pub struct ReplicaReport {
     pub repaired: u64,
     /// Local bodies that stay bad.
     pub bad: BTreeSet<BodyId>,
+    /// Whether the time limit ended the [`BodyScan`].
+    pub has_unread_bodies: bool,
+    /// How long it took; zero if it found no body.
+    pub read_time: Duration,
 }
 
 struct Pace {
@@ -57,6 +65,60 @@ impl Pace {
     }
 }
 
+/// A comparison of a replica's local bodies with their hashes, in ascending order of ids.
+#[derive(Debug)]
+pub struct BodyScan {
+    intact_below: AtomicU64,
+    limit: Option<Duration>,
+}
+
+impl BodyScan {
+    /// Begins at the id `from`, and reads no further body once it has taken longer than `limit`.
+    pub fn new(from: BodyId, limit: Option<Duration>) -> Self {
+        Self { intact_below: AtomicU64::new(from.0), limit }
+    }
+
+    /// Where a later scan may begin. It never passes a body that is bad or has no hash.
+    pub fn intact_below(&self) -> BodyId {
+        BodyId(self.intact_below.load(Relaxed))
+    }
+
+    /// Returns whether the work is still wanted.
+    fn run(
+        &self,
+        store: &Store,
+        group: u32,
+        pace: &mut Pace,
+        report: &mut ReplicaReport,
+    ) -> Result<bool, StoreError> {
+        let (began, mut next, mut is_intact) = (Instant::now(), Some(self.intact_below()), true);
+        while let Some(from) = next {
+            let page = store.body_hashes(group, from)?;
+            next = page.next;
+            for (id, _, hash) in page.bodies {
+                if self.limit.is_some_and(|limit| report.read_time > limit) {
+                    report.has_unread_bodies = true;
+                    return Ok(true);
+                }
+                match store.check_body(group, id)? {
+                    BodyCheck::Repaired => report.repaired += 1,
+                    BodyCheck::Bad if report.bad.len() < MAX_BAD_BODIES => drop(report.bad.insert(id)),
+                    _ => {}
+                }
+                is_intact &= hash.is_some() && report.bad.is_empty();
+                if is_intact {
+                    self.intact_below.store(id.0 + 1, Relaxed);
+                }
+                if !pace.step() {
+                    return Ok(false);
+                }
+                report.read_time = began.elapsed();
+            }
+        }
+        Ok(true)
+    }
+}
+
 /// Digests a captured state and, with `reads_bodies`, compares the group's local bodies with their hashes. The work ends
 /// when the future is dropped.
 pub async fn examine(
@@ -65,6 +127,17 @@ pub async fn examine(
     capture: Capture,
     reads_bodies: bool,
 ) -> Result<ReplicaReport, String> {
+    let scan = reads_bodies.then(|| Arc::new(BodyScan::new(BodyId(0), None)));
+    examine_with(store, group, capture, scan).await
+}
+
+/// [`examine`], with a scan of the bodies that the caller can observe.
+pub async fn examine_with(
+    store: &Store,
+    group: u32,
+    capture: Capture,
+    scan: Option<Arc<BodyScan>>,
+) -> Result<ReplicaReport, String> {
     let (store, cancel) = (store.clone(), CancellationToken::new());
     let _guard = cancel.clone().drop_guard();
     let work = tokio::task::spawn_blocking(move || -> Result<_, StoreError> {
@@ -72,23 +145,12 @@ pub async fn examine(
         let mut pace = Pace { changes: store.subscribe(), changed_at: now, since: now, cancel };
         let Some(digest) = capture.digest(&mut || pace.step())? else { return Ok(None) };
         drop(capture);
-        let (mut report, mut next) =
-            (ReplicaReport { digest, ..Default::default() }, reads_bodies.then_some(BodyId(0)));
-        while let Some(from) = next {
-            let page = store.body_hashes(group, from)?;
-            next = page.next;
-            for (id, ..) in page.bodies {
-                match store.check_body(group, id)? {
-                    BodyCheck::Repaired => report.repaired += 1,
-                    BodyCheck::Bad if report.bad.len() < MAX_BAD_BODIES => drop(report.bad.insert(id)),
-                    _ => {}
-                }
-                if !pace.step() {
-                    return Ok(None);
-                }
-            }
-        }
-        Ok(Some(report))
+        let mut report = ReplicaReport { digest, ..Default::default() };
+        let is_wanted = match scan {
+            Some(scan) => scan.run(&store, group, &mut pace, &mut report)?,
+            None => true,
+        };
+        Ok(is_wanted.then_some(report))
     });
     let report = work.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     report.ok_or_else(|| "the verification was cancelled".to_owned())

@@ -8,4 +8,5 @@ pub mod ownership;
 pub mod pki;
 pub mod probe_mailbox;
 pub mod proofs;
+pub mod readings;
 pub mod trace;

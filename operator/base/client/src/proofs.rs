@@ -11,7 +11,10 @@ use quorumail_proto::admin::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::admin::{AdminClient, AdminError};
+use crate::{
+    admin::{AdminClient, AdminError},
+    readings::ReadingProgress,
+};
 
 /// The record space. No desk can have this address (RFC 2606 2).
 pub const SPACE: &str = "verification@quorumail.invalid";
@@ -89,7 +92,7 @@ pub struct CopyProof {
     /// The copy is proven to hold everything up to this instant. An unknown result keeps that of the previous
     /// verification, and a difference removes it.
     pub proven_until: Option<Timestamp>,
-    /// When all its message bodies were last read and found right.
+    /// All its message bodies were last read and found right by verifications that began at this instant or later.
     pub fully_read_at: Option<Timestamp>,
     /// For a backup: the packs that were written before this instant, by the object store's clock, have been read once.
     pub packs_read_until: Option<Timestamp>,
@@ -195,13 +198,18 @@ pub struct Proofs {
     pub copies: Vec<CopyProof>,
     /// The fork that gave the cluster its UID.
     pub fork: Option<HistoryFork>,
+    /// The long verifications that are running, or that the next ones continue.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unfinished: Vec<ReadingProgress>,
 }
 
 impl AdminClient {
     /// The results under the cluster's current UID. Mailnodes before version 0.4.0 have none.
     pub async fn current_proofs(&self) -> Result<Proofs, AdminError> {
         let Some(history) = self.history(None).await? else { return Ok(Proofs::default()) };
-        Ok(Proofs { copies: self.proofs(&history.cluster).await?, fork: HistoryFork::of(Some(history)) })
+        let copies = self.proofs(&history.cluster).await?;
+        let unfinished = self.readings(&history.cluster).await?;
+        Ok(Proofs { copies, fork: HistoryFork::of(Some(history)), unfinished })
     }
 
     /// The last result for each copy of the cluster with this UID, by kind of copy.

@@ -25,7 +25,7 @@ const OBJECT_FIELDS: &str = "
     deletionPolicy delivery dmarc dnsRecords.found dnsRecords.value domain domains duration endpoint error
     exemptNetworks fork forwarding.to fullSchedule giveUpAfter gracePeriod host hosts id include indexCacheSize initial
     interval issuer junk keep keepRollback leftOut mailbox max maxLag maxMessageSize maxSize mode mtaStsPolicy node
-    externalIPs loadBalancerIP minSize
+    externalIPs loadBalancerIP minSize verification.progress
     onFailure onMalware overlap period pointInTime policy ports posting prefix previousAddresses previousDomains
     problems progressDeadline provider region relayBounceSender replyTo reports.from result role rotation rua schedule
     security sendAs size spread state storage subscription timeZone timeout tls trash trustedGateways trustedNetworks

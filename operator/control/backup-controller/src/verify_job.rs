@@ -17,6 +17,10 @@ use crate::{
 /// The archive ships each mark within its `maxLag`. A longer lag than this leaves it unproven.
 const MAX_ARCHIVE_WAIT: Duration = Duration::from_secs(3_600);
 
+/// How long one verification reads messages. That leaves time for the records within its deadline, and lets retention
+/// and the verifications of other clusters run in between.
+const READ_TIME: Duration = Duration::from_secs(8 * 3_600);
+
 /// The copies of a MailCluster that one BackupPolicy leads to.
 #[derive(Clone)]
 pub(crate) struct Copies {
@@ -44,6 +48,7 @@ impl Copies {
     pub(crate) async fn verify(&self, full: bool) -> Result<Verified, Failure> {
         let mut options = VerifyOptions::default();
         (options.repository, options.full) = (self.repository().await?, full);
+        options.read_for = Some(READ_TIME);
         options.expects_archive = self.policy.as_ref().map(|policy| policy.spec.continuous.is_some());
         if let Some(continuous) = self.policy.as_ref().and_then(|policy| policy.spec.continuous.as_ref()) {
             options.wait += continuous.max_lag.duration().min(MAX_ARCHIVE_WAIT);
@@ -58,6 +63,9 @@ impl Copies {
         let proofs = connect(&self.clients, &self.cluster).await?.admin.current_proofs().await;
         let mut proofs = proofs.map_err(|error| Failure::new(reason::NOT_REACHABLE, error.to_string()))?;
         proofs.copies.retain(|proof| proof.copy == CopyKind::Replicas || proof.repository == location);
+        proofs
+            .unfinished
+            .retain(|reading| reading.copy == CopyKind::Replicas || reading.repository == location);
         Ok(proofs)
     }
 }

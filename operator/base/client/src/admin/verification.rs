@@ -33,9 +33,15 @@ pub struct PendingDigest {
 
 impl PendingDigest {
     /// Waits for the result. The node stops when this is dropped.
-    pub async fn result(mut self) -> Result<DigestGroupProgress, AdminError> {
+    pub async fn result(self) -> Result<DigestGroupProgress, AdminError> {
+        self.result_with(|_| {}).await
+    }
+
+    /// [`PendingDigest::result`], which passes the `intact_below` of each message to `progress`.
+    pub async fn result_with(mut self, progress: impl Fn(u64)) -> Result<DigestGroupProgress, AdminError> {
         loop {
             let message = self.next().await?;
+            progress(message.intact_below);
             if !message.digest.is_empty() {
                 return Ok(message);
             }

@@ -30,7 +30,7 @@ pub(crate) struct Attempts {
     pub(crate) full_ended: Option<Timestamp>,
     /// Why the last one has no result.
     pub(crate) error: Option<String>,
-    /// How many in a row did not prove every copy.
+    /// How many in a row did not prove every copy, for another reason than the limit on reading.
     pub(crate) failures: u32,
 }
 
@@ -81,15 +81,21 @@ impl Facts<'_> {
         let copies = &self.proofs.copies;
         let has_bodies = |proof: &&CopyProof| matches!(proof.copy, CopyKind::Replicas | CopyKind::Backup);
         let fully_read = copies.iter().filter(has_bodies).map(|proof| proof.fully_read_at).min().flatten();
-        let full = full.next_after(fully_read.max(self.attempts.full_ended).unwrap_or(self.created));
+        let pause = RETRY * 2i32.pow(self.attempts.failures.saturating_sub(1).min(RETRY_DOUBLINGS));
+        let full = if self.proofs.unfinished.iter().any(|reading| reading.is_full) {
+            // It stays due, because the next one continues it.
+            let due = full.next_after(fully_read.unwrap_or(self.created));
+            due.map(|due| self.attempts.full_ended.map_or(due, |ended| due.max(ended + pause)))
+        } else {
+            full.next_after(fully_read.max(self.attempts.full_ended).unwrap_or(self.created))
+        };
         let Some(last) = self.checked().max(self.attempts.ended) else {
             let since = self.watched_since;
             let first = routine.next_after(since).into_iter().chain([since + FIRST_DELAY]).min();
             return Ok([first, full.max(first)]);
         };
         let has_failed = self.error().is_some() || copies.iter().any(|proof| proof.result != Verdict::Equal);
-        let doublings = self.attempts.failures.saturating_sub(1).min(RETRY_DOUBLINGS);
-        let retry = has_failed.then(|| last + RETRY * 2i32.pow(doublings));
+        let retry = has_failed.then(|| last + pause);
         // A backup is the remedy for a repository that differs, and for a fork.
         let needs_backup = self.checked().is_none()
             || copies
@@ -133,6 +139,7 @@ pub(crate) fn plan(facts: &Facts<'_>) -> Plan {
     }
     let next = routine.into_iter().chain(full).min();
     (status.next, status.fork) = (time(next), facts.proofs.fork.as_ref().map(ToString::to_string));
+    status.progress = facts.proofs.unfinished.iter().map(ToString::to_string).collect();
     let is_past = |at: Option<Timestamp>| at.is_some_and(|at| at <= facts.now);
     Plan { is_due: is_past(next), is_full: is_past(full), status, observed: observe(facts, doubt) }
 }
@@ -166,6 +173,8 @@ fn observe(facts: &Facts<'_>, doubt: Option<(&'static str, String)>) -> Observed
 
 #[cfg(test)]
 mod tests {
+    use quorumail_client::readings::ReadingProgress;
+
     use super::*;
 
     /// Hours since a policy was created at the start of a month.
@@ -181,6 +190,10 @@ mod tests {
             proofs.copies = copies.map(|copy| CopyProof::new(copy, "c", "r", at(2.0))).into();
             proofs.copies[1].result = result;
         }
+        planned_with(&proofs, last_backup, attempts, now)
+    }
+
+    fn planned_with(proofs: &Proofs, last_backup: Option<f64>, attempts: &Attempts, now: f64) -> Plan {
         plan(&Facts {
             spec: &Verification::default(),
             time_zone: "UTC",
@@ -189,7 +202,7 @@ mod tests {
             has_policy: true,
             is_suspended: false,
             last_backup: last_backup.map(at),
-            proofs: &proofs,
+            proofs,
             attempts,
             now: at(now),
         })
@@ -217,6 +230,25 @@ mod tests {
             assert_eq!(found, (is_due, condition), "{result:?} at hour {now}");
             let is_equal = plan.status.copies.iter().all(|copy| copy.result == "equal");
             assert_eq!(is_equal, [reason::VERIFIED, reason::NOT_YET].contains(&condition.1), "{plan:?}");
+        }
+    }
+
+    #[test]
+    fn an_unfinished_full_verification_is_shown_and_continued_after_a_pause_or_a_restart() {
+        let month = 30.0 * 24.0;
+        let mut proofs = Proofs::default();
+        proofs.copies = vec![CopyProof::new(CopyKind::Backup, "c", "r", at(month))];
+        proofs.unfinished = vec![ReadingProgress::new(CopyKind::Backup, "c", "r", 17, at(month))];
+        proofs.unfinished[0].is_full = true;
+        let ended = Some(at(month + 9.0));
+        let attempts = Attempts { ended, full_ended: ended, ..Attempts::default() };
+
+        for (attempts, now, is_due) in
+            [(&attempts, 9.5, false), (&attempts, 10.0, true), (&Attempts::default(), 9.5, true)]
+        {
+            let plan = planned_with(&proofs, Some(1.0), attempts, month + now);
+            assert_eq!((plan.is_due, plan.is_full), (is_due, is_due), "at hour {now}");
+            assert!(plan.status.progress[0].ends_with("has read 0 of 17 groups"), "{plan:?}");
         }
     }
 

@@ -73,12 +73,17 @@ impl Watch {
         let attempts = &mut self.attempts;
         attempts.ended = Some(Timestamp::now());
         attempts.full_ended = attempts.ended.filter(|_| is_full).or(attempts.full_ended);
-        let is_proven = result.as_ref().is_ok_and(|verified| verified.result == Verdict::Equal);
-        attempts.failures = if is_proven { 0 } else { attempts.failures.saturating_add(1) };
+        let has_succeeded = result.as_ref().is_ok_and(|verified| {
+            verified.result == Verdict::Equal
+                || (verified.is_out_of_time && verified.result == Verdict::Unknown)
+        });
+        attempts.failures = if has_succeeded { 0 } else { attempts.failures.saturating_add(1) };
         attempts.error = match result {
             Ok(verified) => {
-                let Verified { copies, not_recorded, .. } = *verified;
-                self.proofs.lock().get_or_insert_default().copies = copies;
+                let Verified { copies, not_recorded, unfinished, .. } = *verified;
+                let mut known = self.proofs.lock();
+                let proofs = known.get_or_insert_default();
+                (proofs.copies, proofs.unfinished) = (copies, unfinished);
                 not_recorded.map(|reason| format!("it could not be stored: {reason}"))
             }
             Err(failure) => Some(failure.message),
@@ -264,7 +269,10 @@ impl Supervisor {
         let name = format!("the verification of MailCluster {}", cluster.1);
         let abort = self.jobs.spawn(async move {
             let result = tokio::time::timeout(DEADLINE, copies.verify(is_full)).await.unwrap_or_else(|_| {
-                Err(Failure::new(reason::DEADLINE_EXCEEDED, "it did not finish within 24 hours"))
+                Err(Failure::new(
+                    reason::DEADLINE_EXCEEDED,
+                    "it did not finish within 24 hours; the next one continues its reading",
+                ))
             });
             Ended::Verification(is_full, result.map(Box::new))
         });

@@ -14,11 +14,11 @@ use quorumail_client::{
     admin::AdminError,
     proofs::{CopyKind, CopyProof, Verdict},
 };
-use quorumail_store::{Ancestry, BodyId, GroupHistory, StateDigest, Store, StoreError};
+use quorumail_store::{Ancestry, BodyHash, BodyId, GroupHistory, StateDigest, Store, StoreError};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Evidence, Reference, References, Run,
+    Evidence, Reference, References, Run, UNREAD,
     replicas::{Hashes, name_owners},
 };
 use crate::archive::{Wish, archive};
@@ -26,6 +26,9 @@ use crate::archive::{Wish, archive};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CONTINUES_DAMAGE: &str = "the backup that it continues differs";
 const NEW_BACKUP: &str = "Take a new backup, and verify again.";
+/// The instants from which [`Examination::check_bodies`] reads every pack, and none.
+const ALL_PACKS: quorumail_store::Timestamp = quorumail_store::Timestamp(i64::MIN);
+const NO_PACKS: quorumail_store::Timestamp = quorumail_store::Timestamp(i64::MAX);
 
 /// Why a group was not compared.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +65,12 @@ pub(super) struct Backups<'a> {
     stopped_archive: Option<Evidence>,
     /// Packs that were written before this have been read by an earlier verification.
     read_from: Option<Timestamp>,
+    /// Whether older packs are read too.
+    is_full: bool,
+    /// Below a group's cursor, packs that were written before this have been read.
+    resumed_from: quorumail_store::Timestamp,
+    /// The groups with bodies that no verification has read.
+    unread: BTreeSet<u32>,
     /// See [`CopyProof::progress`]; 0 if no backup has been compared.
     known_progress: u64,
     /// Shrinks by the time spent waiting for the archive.
@@ -74,7 +83,9 @@ pub(super) struct Backups<'a> {
 impl<'a> Backups<'a> {
     pub(super) fn new(run: &'a Run<'a>, previous: &[CopyProof]) -> Self {
         let old = |copy| previous.iter().find(|proof| proof.copy == copy);
-        let is_routine = !run.options.full && run.options.backup.is_none();
+        let read_from = old(CopyKind::Backup)
+            .and_then(|proof| proof.packs_read_until)
+            .filter(|_| run.options.backup.is_none());
         let was_running = old(CopyKind::Archive).is_some_and(|proof| proof.is_expected);
         let has_archive = run.options.expects_archive.unwrap_or(was_running) && run.options.backup.is_none();
         Self {
@@ -83,7 +94,10 @@ impl<'a> Backups<'a> {
             backup: Evidence::new(CopyKind::Backup),
             archive: has_archive.then(Evidence::of_running_archive),
             stopped_archive: None,
-            read_from: old(CopyKind::Backup).and_then(|proof| proof.packs_read_until).filter(|_| is_routine),
+            read_from,
+            is_full: run.options.full || read_from.is_none(),
+            resumed_from: ALL_PACKS,
+            unread: BTreeSet::new(),
             known_progress: old(CopyKind::Backup).map_or(0, |proof| proof.progress),
             wait: run.options.wait,
             digests: BTreeMap::new(),
@@ -137,7 +151,7 @@ impl<'a> Backups<'a> {
         self.fail(if is_lost { Verdict::Differs } else { Verdict::Unknown }, &error.to_string());
     }
 
-    pub(super) async fn choose(&mut self, repository: &Repository) {
+    pub(super) async fn choose(&mut self, repository: &Repository, location: &str) {
         if self.run.options.backup.is_none() {
             self.find_archive(repository).await;
         }
@@ -145,7 +159,11 @@ impl<'a> Backups<'a> {
             Ok(Some(examination)) => {
                 self.backup.until = Timestamp::from_millisecond(examination.backup().started.0).ok();
                 self.backup.packs_read_until = Timestamp::from_millisecond(examination.newest_pack().0).ok();
-                self.backup.is_fully_read = self.read_from.is_none();
+                let mut reading = self.run.reading(CopyKind::Backup, location, self.is_full);
+                (reading.repository_id, reading.newest_pack) =
+                    (repository.id().to_owned(), examination.newest_pack().0);
+                let newest_pack = quorumail_store::Timestamp(self.run.readings.begin(reading, &[]));
+                self.resumed_from = self.new_packs().map_or(newest_pack, |new| new.max(newest_pack));
                 self.examination = Some(examination);
             }
             Ok(None) => {
@@ -255,6 +273,7 @@ impl<'a> Backups<'a> {
             }
             self.run.report(CopyKind::Backup, group + 1);
         }
+        self.backup.fully_read_at = self.run.readings.fully_read_at(CopyKind::Backup);
         self.examination = Some(examination);
     }
 
@@ -289,6 +308,9 @@ impl<'a> Backups<'a> {
             if !bad.is_empty() {
                 evidence.add(Verdict::Differs, Some(group), CONTINUES_DAMAGE);
             }
+            if self.unread.contains(&group) {
+                evidence.add(Verdict::Unknown, Some(group), UNREAD);
+            }
             if let Err(failure) = self.replay(examination, &store, (group, reference), &mut evidence).await {
                 failure.record(group, &mut evidence);
             }
@@ -315,8 +337,7 @@ impl<'a> Backups<'a> {
         store: &Store,
         (group, node): (u32, usize),
     ) -> Result<BTreeSet<BodyId>, Failure> {
-        let read_from =
-            quorumail_store::Timestamp(self.read_from.map_or(i64::MIN, Timestamp::as_millisecond));
+        let mut is_finished = true;
         let (mut current, mut findings, mut next) =
             (Hashes::new(self.run, group, node), BodyFindings::default(), Some(BodyId(0)));
         while let Some(from) = next {
@@ -327,7 +348,10 @@ impl<'a> Backups<'a> {
             for (id, _, hash) in &mut page.bodies {
                 *hash = hashes.get(id).copied().or(*hash);
             }
-            examination.check_bodies(group, &page.bodies, read_from, &mut findings).await?;
+            is_finished &= self.check_page(examination, group, &page.bodies, &mut findings).await?;
+        }
+        if is_finished {
+            self.run.readings.finish_group(CopyKind::Backup, group);
         }
         self.read_bytes += findings.read_bytes;
         if findings.unproven > 0 {
@@ -348,6 +372,43 @@ impl<'a> Backups<'a> {
             self.backup.mailboxes.extend(owners.into_iter().map(|mailbox| mailbox.0));
         }
         Ok(findings.bad)
+    }
+
+    /// The instant from which packs have not been read yet; `None` if none has.
+    fn new_packs(&self) -> Option<quorumail_store::Timestamp> {
+        self.read_from.map(|from| quorumail_store::Timestamp(from.as_millisecond()))
+    }
+
+    /// Checks a page of bodies, and reads those that are due. Returns whether there was time for that.
+    async fn check_page(
+        &mut self,
+        examination: &Examination,
+        group: u32,
+        bodies: &[(BodyId, u32, Option<BodyHash>)],
+        findings: &mut BodyFindings,
+    ) -> Result<bool, Failure> {
+        let run = self.run;
+        let cursor = run.readings.cursor(CopyKind::Backup, group, 0);
+        let (read, rest) = bodies.split_at(bodies.partition_point(|body| body.0.0 < cursor));
+        examination.check_bodies(group, read, self.resumed_from, findings).await?;
+        let Some(&(last, ..)) = rest.last() else { return Ok(true) };
+        if run.readings.time_left().is_none() {
+            run.readings.run_out_of_time();
+            // A full verification continues as a routine one, so that the backup stays proven meanwhile.
+            let routine = self.new_packs().filter(|_| self.is_full);
+            if routine.is_none() && self.unread.insert(group) {
+                self.backup.add(Verdict::Unknown, Some(group), UNREAD);
+            }
+            examination.check_bodies(group, rest, routine.unwrap_or(NO_PACKS), findings).await?;
+            return Ok(false);
+        }
+        let (began, from) = (Instant::now(), self.new_packs().filter(|_| !self.is_full).unwrap_or(ALL_PACKS));
+        examination.check_bodies(group, rest, from, findings).await?;
+        run.readings.spend(began.elapsed());
+        if findings.bad.is_empty() && findings.unproven == 0 {
+            run.readings.advance(CopyKind::Backup, group, 0, last.0 + 1);
+        }
+        Ok(true)
     }
 
     async fn replay(

@@ -29,7 +29,8 @@ pub(super) struct Evidence {
     pub(super) equal: BTreeSet<u32>,
     /// The instant that an equal result proves; by default the start of the verification.
     pub(super) until: Option<Timestamp>,
-    pub(super) is_fully_read: bool,
+    /// See [`CopyProof::fully_read_at`]; `None` if bodies were left unread.
+    pub(super) fully_read_at: Option<Timestamp>,
     pub(super) packs_read_until: Option<Timestamp>,
     /// See [`CopyProof::progress`].
     pub(super) progress: u64,
@@ -47,7 +48,7 @@ impl Evidence {
             mailboxes: BTreeSet::new(),
             equal: BTreeSet::new(),
             until: None,
-            is_fully_read: false,
+            fully_read_at: None,
             packs_read_until: None,
             progress: 0,
             is_expected: false,
@@ -127,7 +128,7 @@ impl Evidence {
         }
         if self.verdict == Verdict::Equal {
             proof.proven_until = self.until.or(Some(proof.checked_at));
-            proof.fully_read_at = self.is_fully_read.then_some(proof.checked_at).or(proof.fully_read_at);
+            proof.fully_read_at = self.fully_read_at.or(proof.fully_read_at);
             proof.packs_read_until = self.packs_read_until;
         }
         let findings = self.findings.into_iter().map(|(text, groups)| match groups[..] {

@@ -6,6 +6,7 @@
 
 mod backup;
 mod evidence;
+mod readings;
 mod replicas;
 mod standby;
 
@@ -17,12 +18,19 @@ use quorumail_backup::{Repository, RepositoryConfig, RepositoryError};
 use quorumail_client::{
     admin::{AdminClient, AdminError},
     proofs::{CopyKind, CopyProof, Verdict},
+    readings::ReadingProgress,
 };
 use quorumail_store::StateDigest;
 use serde::Serialize;
 
-use self::evidence::Evidence;
+use self::{
+    evidence::Evidence,
+    readings::{Reading, Readings},
+};
 use crate::fork::{self, HistoryFork};
+
+/// The finding for bodies that must be read before a copy is proven.
+const UNREAD: &str = "the time for reading messages has ended; the next verification continues";
 
 /// What to verify.
 #[derive(Debug, Clone)]
@@ -42,12 +50,22 @@ pub struct VerifyOptions {
     pub wait: Duration,
     /// Where the index of one group is kept meanwhile; by default the system's temporary directory.
     pub scratch: Option<PathBuf>,
+    /// How long message bodies may be read. Everything else is still compared, and the next verification continues.
+    pub read_for: Option<Duration>,
 }
 
 impl Default for VerifyOptions {
     fn default() -> Self {
         let wait = Duration::from_secs(180);
-        Self { repository: None, backup: None, full: false, expects_archive: None, wait, scratch: None }
+        Self {
+            repository: None,
+            backup: None,
+            full: false,
+            expects_archive: None,
+            wait,
+            scratch: None,
+            read_for: None,
+        }
     }
 }
 
@@ -72,6 +90,11 @@ pub struct Verified {
     pub read_bytes: u64,
     /// Why the result was not stored in the cluster, so that its status does not show it.
     pub not_recorded: Option<String>,
+    /// Whether [`VerifyOptions::read_for`] left bodies unread. An equal copy is then proven as by a routine
+    /// verification.
+    pub is_out_of_time: bool,
+    /// What the next verification continues.
+    pub unfinished: Vec<ReadingProgress>,
 }
 
 /// Called with a copy, the groups of it that are done, and all groups.
@@ -85,6 +108,7 @@ struct Run<'a> {
     cluster: String,
     partitions: u32,
     started: Timestamp,
+    readings: Readings,
 }
 
 /// The state of a group at its mark, on which a majority of its replicas agrees.
@@ -116,6 +140,10 @@ pub fn verify<'a>(
             let reason = "the cluster has not opened, and its volumes may be empty; see `quorumail status`";
             return Err(AdminError::Unreachable(reason.to_owned()));
         }
+        // Below that level nothing can be proven, which is no finding about the copies.
+        let level = status.nodes.iter().filter_map(|node| Some(node.status.as_ref()?.level)).max();
+        let is_recorded = options.backup.is_none() && level >= Some(quorumail_store::HISTORY_LEVEL);
+        let records = if is_recorded { admin.reading_records().await.ok() } else { None };
         let run = Run {
             admin,
             options,
@@ -123,6 +151,7 @@ pub fn verify<'a>(
             cluster: status.cluster.clone(),
             partitions: status.partitions,
             started,
+            readings: Readings::new(records, options.read_for),
         };
         // Without it, all packs are read.
         let previous = admin.proofs(&run.cluster).await.unwrap_or_default();
@@ -134,14 +163,19 @@ pub fn verify<'a>(
         let mut backups = backup::Backups::new(&run, &previous);
         // Before the marks, so that the backup precedes them.
         match &repository {
-            Some(Ok(repository)) => backups.choose(repository).await,
+            Some(Ok(repository)) => backups.choose(repository, &location).await,
             Some(Err(error)) => backups.fail_to_open(error),
             None => {}
         }
-        let (replicas, references) = replicas::compare(&run, &status, &previous, backups.examination()).await;
+        let comparison: BoxFuture<'_, (Evidence, References)> = Box::pin(async {
+            let (replicas, references) =
+                replicas::compare(&run, &status, &previous, backups.examination()).await;
+            backups.compare(&references).await;
+            (replicas, references)
+        });
+        let (replicas, references) = run.readings.save_during(admin, comparison).await;
         let mut found = vec![replicas];
         if let Some(repository) = &repository {
-            backups.compare(&references).await;
             found.extend(backups.evidence());
             match repository {
                 Ok(repository) => {
@@ -160,14 +194,8 @@ pub fn verify<'a>(
         kept.retain(|proof| is_in_use || proof.copy == CopyKind::Replicas);
         let mut gone = previous.clone();
         gone.retain(|old| copies.iter().all(|new| new.copy != old.copy));
-        // Below that level nothing can be proven, which is no finding about the copies.
-        let level = status.nodes.iter().filter_map(|node| Some(node.status.as_ref()?.level)).max();
-        let has_level = level >= Some(quorumail_store::HISTORY_LEVEL);
-        let recorded = if options.backup.is_none() && has_level {
-            admin.record_proofs(&kept, &gone).await
-        } else {
-            Ok(())
-        };
+        let recorded = if is_recorded { admin.record_proofs(&kept, &gone).await } else { Ok(()) };
+        let unfinished = run.readings.end(admin, recorded.is_ok()).await;
         Ok(Verified {
             result: copies.iter().map(|copy| copy.result).max().unwrap_or(Verdict::Unknown),
             cluster: run.cluster.clone(),
@@ -177,6 +205,8 @@ pub fn verify<'a>(
             records: references.values().map(|reference| reference.digest.records).sum(),
             read_bytes: backups.read_bytes,
             not_recorded: recorded.err().map(|error| error.to_string()),
+            is_out_of_time: run.readings.is_out_of_time(),
+            unfinished,
         })
     })
 }
@@ -203,6 +233,14 @@ fn unreadable_standby(previous: &[CopyProof], error: &RepositoryError) -> Option
 impl Run<'_> {
     fn report(&self, copy: CopyKind, done: u32) {
         (self.progress)(copy, done, self.partitions + 1);
+    }
+
+    /// A reading of a copy that begins with this verification.
+    fn reading(&self, copy: CopyKind, repository: &str, is_full: bool) -> Reading {
+        Reading::new(
+            ReadingProgress::new(copy, &self.cluster, repository, self.partitions + 1, self.started),
+            is_full,
+        )
     }
 
     /// The addresses of the mailboxes by id, if any differs. Those that cannot be looked up are named by their id.

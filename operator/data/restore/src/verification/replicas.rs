@@ -1,6 +1,9 @@
 //! Compares the replicas of each group with each other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::{StreamExt as _, future::join_all, stream};
 use quorumail_backup::follow::Examination;
@@ -14,7 +17,7 @@ use quorumail_proto::{
 };
 use quorumail_store::{BodyHash, BodyId, StateDigest};
 
-use super::{Evidence, Reference, References, Run};
+use super::{Evidence, Reference, References, Run, UNREAD};
 
 /// A node digests at most four replicas at a time, so a second verification can run beside this one.
 const GROUPS_AT_ONCE: usize = 2;
@@ -52,9 +55,11 @@ pub(super) async fn compare(
     backup: Option<&Examination>,
 ) -> (Evidence, References) {
     let (mut evidence, mut references) = (Evidence::new(CopyKind::Replicas), References::new());
-    evidence.is_fully_read = run.options.full;
-    let reads_bodies =
-        |group| run.options.full || previous.iter().any(|proof| proof.corrupt_groups.contains(&group));
+    let corrupt: BTreeSet<u32> = previous.iter().flat_map(|proof| &proof.corrupt_groups).copied().collect();
+    let reads_bodies = |group: u32| run.options.full || corrupt.contains(&group);
+    if run.options.full || !corrupt.is_empty() {
+        run.readings.begin(run.reading(CopyKind::Replicas, "", run.options.full), previous);
+    }
     let digests: Vec<_> = (0..=run.partitions)
         .map(|group| digest_all(run, (group, reads_bodies(group)), voters(status, group)))
         .collect();
@@ -62,6 +67,17 @@ pub(super) async fn compare(
     while let Some((group, reports)) = digests.next().await {
         match reports {
             Ok(mut reports) => {
+                if reports
+                    .iter()
+                    .any(|(_, report)| report.as_ref().is_ok_and(|(_, found)| found.has_unread_bodies))
+                {
+                    run.readings.run_out_of_time();
+                    if corrupt.contains(&group) {
+                        evidence.add(Verdict::Unknown, Some(group), UNREAD);
+                    }
+                } else if reports.iter().all(|(_, report)| report.is_ok()) {
+                    run.readings.finish_group(CopyKind::Replicas, group);
+                }
                 if let Some(backup) = backup {
                     repair(run, group, backup, &mut reports).await;
                 }
@@ -72,6 +88,7 @@ pub(super) async fn compare(
         done += 1;
         run.report(CopyKind::Replicas, done);
     }
+    evidence.fully_read_at = run.readings.fully_read_at(CopyKind::Replicas);
     (evidence, references)
 }
 
@@ -106,20 +123,35 @@ async fn digest_once(
     (group, read_bodies): (u32, bool),
     voters: &[usize],
 ) -> Result<Reports, AdminError> {
-    let request =
-        message!(DigestGroupRequest { group, mark: rand::random::<[u8; 16]>().to_vec(), read_bodies });
-    let watches: Vec<_> = voters.iter().map(|node| run.admin.digest_group(*node, request.clone())).collect();
+    let time_left = run.readings.time_left();
+    let request = message!(DigestGroupRequest {
+        group,
+        mark: rand::random::<[u8; 16]>().to_vec(),
+        read_bodies: read_bodies && time_left.is_some(),
+        read_limit_micros: time_left.and_then(|time| u64::try_from(time.as_micros()).ok()),
+    });
+    let mut watches = Vec::new();
+    for &node in voters {
+        let mut request = request.clone();
+        request.read_from = run.readings.cursor(CopyKind::Replicas, group, node);
+        watches.push(run.admin.digest_group(node, request));
+    }
     let watches = join_all(watches).await;
     run.admin.mark_group(group, &request.mark).await?;
-    let results: Vec<_> = watches
-        .into_iter()
-        .map(|watch| async move {
-            let result = watch?.result().await?;
+    let mut results = Vec::new();
+    for (&node, watch) in voters.iter().zip(watches) {
+        results.push(async move {
+            let advance = move |next: u64| run.readings.advance(CopyKind::Replicas, group, node, next);
+            let mut result = watch?.result_with(advance).await?;
+            result.has_unread_bodies |= read_bodies && time_left.is_none();
             let digest = StateDigest::decode(&result.digest);
             Ok::<_, NoDigest>((digest.map_err(|error| NoDigest::Unavailable(error.to_string()))?, result))
-        })
-        .collect();
-    Ok(voters.iter().copied().zip(join_all(results).await).collect())
+        });
+    }
+    let results = join_all(results).await;
+    let micros = results.iter().flatten().map(|(_, found)| found.read_micros).max();
+    run.readings.spend(Duration::from_micros(micros.unwrap_or(0)));
+    Ok(voters.iter().copied().zip(results).collect())
 }
 
 /// Moves the bodies that the backup could replace from the bad ones to the repaired ones.
