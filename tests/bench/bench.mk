@@ -8,6 +8,7 @@ bench: bench-packages ## Over an hour of benchmarks: mail beside Postfix and Dov
 	$(BENCH) $(PYTHON) tests/bench/imap.py
 	$(BENCH) $(PYTHON) tests/bench/workday.py --partitions 16 256
 	$(BENCH) $(PYTHON) tests/bench/aged.py --messages 30000 300000 --minutes 2
+	$(BENCH) $(PYTHON) tests/bench/zones.py
 	$(BENCH) $(PYTHON) tests/bench/office.py
 	$(BENCH) $(PYTHON) tests/bench/email_set.py
 	$(BENCH) $(PYTHON) tests/bench/filtered.py
