@@ -214,8 +214,13 @@ impl Disk {
             *self.latest.write() = (latest, number);
             number
         };
-        for (key, value) in records {
-            self.cache.keep_record(key, value.as_deref(), number);
+        // Snapshots read the cache already, so it gets only the last of several values for one key.
+        records.sort_by(|a, b| a.0.cmp(&b.0));
+        let mut records = records.into_iter().peekable();
+        while let Some((key, value)) = records.next() {
+            if records.peek().is_none_or(|next| next.0 != key) {
+                self.cache.keep_record(key, value.as_deref(), number);
+            }
         }
         self.write_back.committed();
         Ok(())
@@ -355,6 +360,30 @@ mod tests {
                 assert_eq!(index.get(&key).unwrap(), value);
             }
         }
+    }
+
+    #[test]
+    fn no_snapshot_sees_a_value_that_its_own_batch_has_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
+        let key = |number: u8| keys::in_space(1, &[keys::HEAD, number]);
+        let replaced = Some(Value::from("replaced"));
+        thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                // The second length is too large for the cache.
+                for len in [1, 1000].into_iter().cycle().take(200) {
+                    let last = Some(Value::from(vec![0_u8; len]));
+                    let mut writes: Vec<_> =
+                        (0..KEYS).map(|number| (key(number), replaced.clone())).collect();
+                    writes.push((key(0), last.clone()));
+                    index.commit(Batch(writes)).unwrap();
+                    assert_eq!(index.snapshot().get(&key(0)).unwrap(), last);
+                }
+            });
+            while !writer.is_finished() {
+                assert_ne!(index.snapshot().get(&key(0)).unwrap(), replaced);
+            }
+        });
     }
 
     #[test]

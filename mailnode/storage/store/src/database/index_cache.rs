@@ -162,9 +162,6 @@ impl IndexCache {
         if bytes <= MAX_RECORD_BYTES {
             // A copy, because a value that was read keeps its whole block in memory.
             self.records.0.lock().insert(key, Entry { stamp, bytes, value: value.map(UserValue::from) });
-        } else {
-            // The same batch may have had a smaller value for the key before.
-            self.records.0.lock().remove(&key);
         }
     }
 
