@@ -104,6 +104,8 @@ impl Session {
         let Some(mailbox) = self.mailbox.clone() else { return Ok(()) };
         self.note_selection();
         while self.connection.framer.is_idle() {
+            // Commands that still wait in the inflater must not read an older state than these events.
+            self.connection.pipelined.end();
             self.report_events(&mailbox, false).await?;
             self.connection.flush().await?;
             let Some(notifier) = &mut self.notifier else { break };
