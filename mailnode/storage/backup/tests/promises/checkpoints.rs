@@ -7,7 +7,7 @@ use std::{
 };
 
 use quorumail_backup::*;
-use quorumail_store::HISTORY_LEVEL;
+use quorumail_store::{HISTORY_LEVEL, Uid};
 
 use crate::world::*;
 
@@ -49,6 +49,24 @@ async fn the_next_attempt_reads_only_new_mail_however_old_the_packs_are() {
     prune(&repository, PRUNE_GRACE).await;
     assert!(place.objects("checkpoints").is_empty());
     assert_loads(&repository, &manifest, &Snapshot::of(&node.store)).await;
+}
+
+#[tokio::test]
+async fn a_checkpoint_does_not_keep_purged_mail_from_an_erasure() {
+    let (place, mut node) = (Place::new(), large_node());
+    let repository = place.open().await;
+    node.take(&repository, GROUP, None).await;
+    assert_eq!(place.objects("checkpoints").len(), 1);
+    node.expunge("Large", vec![Uid(1)]);
+    let first = node.back_up(&repository, None).await;
+    repository.repack(&first.id, &|_, _| {}).await.unwrap();
+    let second = node.back_up(&repository, Some(&first)).await;
+
+    let erasure = repository.erase(UID, false).await.unwrap();
+
+    assert!(erasure.obstacles.is_empty(), "{:?}", erasure.obstacles);
+    assert!(place.objects("checkpoints").is_empty() && place.objects("repacks").is_empty());
+    assert_loads(&repository, &second, &Snapshot::of(&node.store)).await;
 }
 
 #[tokio::test]
