@@ -41,7 +41,7 @@ impl Repository {
             }
         }
         let backup = self
-            .load_at(&manifest, &[], ends.values().copied().max().map(ReplayEnd::Instant), &ends, dir)
+            .load_at(&manifest, &[], ends.values().copied().max().map(ReplayEnd::Instant), &ends, None, dir)
             .await?;
         let directory = backup.store().directory();
         let copies = copies_of(&backup, &directory, (1..=manifest.last_partition()).collect()).await?;

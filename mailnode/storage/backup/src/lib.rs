@@ -25,6 +25,7 @@ mod directory;
 mod erasure;
 mod error;
 mod fence;
+mod filler;
 pub mod follow;
 mod format;
 mod gaps;

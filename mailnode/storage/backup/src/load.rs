@@ -3,14 +3,17 @@
 use std::{
     collections::{BTreeMap, HashMap},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use quorumail_journal::Position;
 use quorumail_opaque::boxed;
-use quorumail_store::{BodyHash, BodyRef, Command, LogCommand, PairKind, StateLoader, Store, Timestamp};
+use quorumail_store::{Command, LogCommand, MailboxId, StateSelection, Store, Timestamp};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -18,9 +21,9 @@ use crate::{
     archive::{self, Point, RunInfo},
     background::blocking,
     blocks::{Origin, RepositoryBodies},
-    chunks,
     clocks::fast_clock,
-    format::{BodyRun, ChunkEntry, GroupRoot, RUN_BODIES, RunEntry, decode},
+    filler::{ChunkRead, Filler, Problem, RunRead, selected},
+    format::{BodyRun, ChunkEntry, GroupRoot, RunEntry, decode},
     lease::Lease,
     repository::READS_AT_ONCE,
     seal::Kind,
@@ -73,6 +76,7 @@ pub struct LoadedBackup {
     damage: Vec<Damage>,
     reached: BTreeMap<u32, Reached>,
     cut_short: Vec<u32>,
+    state_bytes: u64,
     /// Locks out pruning while the backup is read.
     _kept: Option<Lease>,
 }
@@ -112,6 +116,11 @@ impl LoadedBackup {
     pub fn cut_short(&self) -> &[u32] {
         &self.cut_short
     }
+
+    /// The stored bytes of the state chunks and body locations that the load has read.
+    pub fn state_bytes(&self) -> u64 {
+        self.state_bytes
+    }
 }
 
 impl Repository {
@@ -141,16 +150,18 @@ impl Repository {
         end: Option<ReplayEnd>,
         dir: &Path,
     ) -> Result<LoadedBackup, RepositoryError> {
-        self.load_at(manifest, groups, end, &BTreeMap::new(), dir).await
+        self.load_at(manifest, groups, end, &BTreeMap::new(), None, dir).await
     }
 
-    /// [`Repository::load`], with an `earlier` instant than `end` for some groups.
+    /// [`Repository::load`], with an `earlier` instant than `end` for some groups. With `only`, the state that this
+    /// mailbox does not need may be left out.
     pub(crate) async fn load_at(
         &self,
         manifest: &Manifest,
         groups: &[u32],
         end: Option<ReplayEnd>,
         earlier: &BTreeMap<u32, Timestamp>,
+        only: Option<MailboxId>,
         dir: &Path,
     ) -> Result<LoadedBackup, RepositoryError> {
         self.within_deadline(async {
@@ -196,15 +207,17 @@ impl Repository {
                 bodies,
                 packs: HashMap::new(),
                 damage: Vec::new(),
+                state_bytes: AtomicU64::new(0),
             };
             let mut reached = BTreeMap::new();
             for (group, runs, until) in chosen {
-                if let Some(at) = loading.group(group, &runs, until).await? {
+                if let Some(at) = loading.group(group, &runs, until, only).await? {
                     reached.insert(group.group, at);
                 }
             }
-            let Loading { store, bodies, damage, .. } = loading;
-            Ok(LoadedBackup { store, bodies: LoadedBodies(bodies), damage, reached, cut_short, _kept: kept })
+            let Loading { store, bodies, damage, state_bytes, .. } = loading;
+            let (bodies, state_bytes) = (LoadedBodies(bodies), state_bytes.into_inner());
+            Ok(LoadedBackup { store, bodies, damage, reached, cut_short, state_bytes, _kept: kept })
         })
         .await
     }
@@ -259,6 +272,7 @@ struct Loading<'a> {
     /// Numbers of packs in the table of origins.
     packs: HashMap<PackId, u64>,
     damage: Vec<Damage>,
+    state_bytes: AtomicU64,
 }
 
 impl Loading<'_> {
@@ -268,6 +282,7 @@ impl Loading<'_> {
         group: &GroupManifest,
         runs: &[RunInfo],
         until: Option<Timestamp>,
+        only: Option<MailboxId>,
     ) -> Result<Option<Reached>, RepositoryError> {
         let reached = Reached { log_index: group.log_index, at: group.applied_at };
         let mut is_whole = true;
@@ -281,7 +296,8 @@ impl Loading<'_> {
                 }
                 Err(error) => return Err(error),
             };
-            is_whole = self.state(group, root).await?;
+            // Archived commands depend on the state of other mailboxes, such as shared bodies.
+            is_whole = self.state(group, root, only.filter(|_| runs.is_empty())).await?;
         }
         match (until, runs.first()) {
             (None, _) => Ok(Some(reached)),
@@ -291,40 +307,52 @@ impl Loading<'_> {
         }
     }
 
-    /// Loads a group's state. Returns whether it is complete, apart from the locations of its bodies.
-    async fn state(&mut self, group: &GroupManifest, root: GroupRoot) -> Result<bool, RepositoryError> {
+    /// Loads a group's state, or `only` what a mailbox needs. Returns whether that is complete, apart from the
+    /// locations of its bodies.
+    async fn state(
+        &mut self,
+        group: &GroupManifest,
+        root: GroupRoot,
+        only: Option<MailboxId>,
+    ) -> Result<bool, RepositoryError> {
         for pack in &root.packs {
             let bodies = &self.bodies;
             self.packs.entry(pack.id).or_insert_with(|| bodies.add(Origin::Pack(pack.id)));
         }
-        let (chunks, chunks_in) = mpsc::channel(WAITING);
-        let (runs, runs_in) = mpsc::channel(WAITING);
         let lost =
             self.bodies.add(Origin::Lost("the body location table is damaged at that entry".to_owned()));
-        let mut filler = Filler {
-            loader: self.store.load(group.group),
-            packs: self.packs.clone(),
-            lost,
-            runs: runs_in,
-            run: None,
-            is_whole: true,
-            problems: Vec::new(),
+        let start = |selection: Option<StateSelection>| {
+            Filler::new(self.store.load(group.group), self.packs.clone(), lost, selection)
         };
-        let position = group.position.clone();
-        let work = blocking(move || {
-            filler.fill(chunks_in)?;
-            let Filler { loader, is_whole, problems, .. } = filler;
-            loader.finish(&position)?;
-            Ok::<_, RepositoryError>((is_whole, problems))
-        });
-        let feed_chunks = feed(self.read_chunks(&root), chunks);
-        let feed_runs = feed(self.read_runs(&root), runs);
-        let (filled, (), ()) = futures::join!(work, feed_chunks, feed_runs);
-        let (is_whole, problems) = filled?;
+        let mut filler = start(only.map(StateSelection::of_mailbox));
+        loop {
+            let part = filler.selection.as_ref().map(|selection| selected(&root, selection));
+            filler = self.pass(filler, part.as_ref().unwrap_or(&root)).await?;
+            if part.is_some() && !filler.problems.is_empty() {
+                // Passes may meet the same damage twice. A whole load reports it once, and its full extent.
+                blocking(move || drop(filler)).await;
+                filler = start(None);
+            } else if !filler.selection.as_mut().is_some_and(StateSelection::advance) {
+                break;
+            }
+        }
+        let (Filler { loader, is_whole, problems, .. }, position) = (filler, group.position.clone());
+        blocking(move || loader.finish(&position)).await?;
         for Problem { object, error, messages } in problems {
             self.damaged(group, &object, &error, messages);
         }
         Ok(is_whole)
+    }
+
+    /// Passes the chunks and runs of `root` to the filler.
+    async fn pass(&self, mut filler: Filler, root: &GroupRoot) -> Result<Filler, RepositoryError> {
+        let (chunks, chunks_in) = mpsc::channel(WAITING);
+        let (runs, runs_in) = mpsc::channel(WAITING);
+        let work = blocking(move || filler.fill(chunks_in, runs_in).map(|()| filler));
+        let feed_chunks = feed(self.read_chunks(root), chunks);
+        let feed_runs = feed(self.read_runs(root), runs);
+        let (filled, (), ()) = futures::join!(work, feed_chunks, feed_runs);
+        filled
     }
 
     fn read_chunks<'r>(&'r self, root: &'r GroupRoot) -> impl Stream<Item = ChunkRead> + 'r {
@@ -351,6 +379,7 @@ impl Loading<'_> {
         hash: crate::format::Hash,
         at: crate::format::Place,
     ) -> (String, Result<Bytes, RepositoryError>) {
+        self.state_bytes.fetch_add(at.len.into(), Relaxed);
         match root.blob(hash, at) {
             Some(blob) => (blob.pack.object(), self.repository.read_blob(kind, &blob).await),
             None => {
@@ -439,95 +468,5 @@ pub(crate) async fn feed<T>(read: impl Stream<Item = T>, to: mpsc::Sender<T>) {
         if to.send(item).await.is_err() {
             break;
         }
-    }
-}
-
-struct ChunkRead {
-    object: String,
-    messages: u32,
-    read: Result<Bytes, RepositoryError>,
-}
-
-struct RunRead {
-    object: String,
-    range: u64,
-    bodies: u32,
-    read: Result<BodyRun, RepositoryError>,
-}
-
-struct Problem {
-    object: String,
-    error: RepositoryError,
-    messages: u64,
-}
-
-/// Writes pairs and body locations to the store, on a blocking thread.
-struct Filler {
-    loader: StateLoader,
-    packs: HashMap<PackId, u64>,
-    /// The origin of bodies whose location is unknown.
-    lost: u64,
-    runs: mpsc::Receiver<RunRead>,
-    /// The current range and its run, which is `None` if it is damaged.
-    run: Option<(u64, Option<BodyRun>)>,
-    /// No chunk was left out.
-    is_whole: bool,
-    problems: Vec<Problem>,
-}
-
-impl Filler {
-    fn fill(&mut self, mut chunks: mpsc::Receiver<ChunkRead>) -> Result<(), RepositoryError> {
-        while let Some(ChunkRead { object, messages, read }) = chunks.blocking_recv() {
-            let chunk = match read {
-                Ok(chunk) => chunk,
-                Err(error) if error.is_damage() => {
-                    self.is_whole = false;
-                    self.problems.push(Problem { object, error, messages: messages.into() });
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
-            for pair in chunks::pairs(&object, &chunk) {
-                let (key, value) = pair?;
-                match StateLoader::kind(key, value)? {
-                    PairKind::Body(id, len) => {
-                        let place = self.place(id.0, len, StateLoader::body_hash(value)?)?;
-                        self.loader.put_body(key, value, place)?;
-                    }
-                    _ => self.loader.put(key, value)?,
-                }
-            }
-        }
-        // Runs after the last body are not needed, and may be damaged.
-        self.runs.close();
-        Ok(())
-    }
-
-    /// Locates a body. Must be called in ascending order of ids.
-    fn place(&mut self, id: u64, len: u32, hash: Option<BodyHash>) -> Result<BodyRef, RepositoryError> {
-        let range = id / RUN_BODIES;
-        while self.run.as_ref().is_none_or(|(current, _)| *current < range) {
-            let Some(RunRead { object, range, bodies, read }) = self.runs.blocking_recv() else { break };
-            self.run = Some((
-                range,
-                match read {
-                    Ok(run) => Some(run),
-                    Err(error) if error.is_damage() => {
-                        self.problems.push(Problem { object, error, messages: bodies.into() });
-                        None
-                    }
-                    Err(error) => return Err(error),
-                },
-            ));
-        }
-        let run =
-            self.run.as_ref().filter(|(current, _)| *current == range).and_then(|(_, run)| run.as_ref());
-        let found = run.and_then(|run| {
-            let body = run.find(id).filter(|body| body.checked.is_none() || body.checked == hash)?;
-            let segment = *self.packs.get(run.packs.get(body.at.pack as usize)?)?;
-            Some(Position { segment, offset: body.at.offset.into(), len: body.at.len })
-        });
-        let record = found.unwrap_or(Position { segment: self.lost, offset: 0, len });
-        Ok(BodyRef { record, offset: 0, len })
     }
 }

@@ -108,6 +108,36 @@ impl Repository {
         end: Option<ReplayEnd>,
         dir: &Path,
     ) -> Result<LoadedMailboxes, RepositoryError> {
+        self.load_located(manifest, (directory, mailboxes), groups, end, None, dir).await
+    }
+
+    /// [`Repository::load_mailboxes_to`] for a caller that reads nothing but this mailbox: its folders, its messages,
+    /// its deleted and quarantined mail, and its records. The rest of its partition may be absent, and damage there may
+    /// go unreported.
+    ///
+    /// # Errors
+    /// As [`Repository::load`].
+    #[boxed]
+    pub async fn load_mailbox(
+        &self,
+        manifest: &Manifest,
+        (directory, mailbox): (&Directory, &Arc<MailboxRecord>),
+        end: Option<ReplayEnd>,
+        dir: &Path,
+    ) -> Result<LoadedMailboxes, RepositoryError> {
+        let (mailboxes, groups) = (std::slice::from_ref(mailbox), [mailbox.partition.0]);
+        self.load_located(manifest, (directory, mailboxes), &groups, end, Some(mailbox.id), dir).await
+    }
+
+    async fn load_located(
+        &self,
+        manifest: &Manifest,
+        (directory, mailboxes): (&Directory, &[Arc<MailboxRecord>]),
+        groups: &[u32],
+        end: Option<ReplayEnd>,
+        only: Option<MailboxId>,
+        dir: &Path,
+    ) -> Result<LoadedMailboxes, RepositoryError> {
         let mut groups: BTreeSet<u32> = groups.iter().copied().collect();
         let mut earlier = BTreeMap::new();
         // Each round adds a partition or ends one's replay at an earlier command.
@@ -115,7 +145,7 @@ impl Repository {
         loop {
             round += 1;
             let (wanted, path) = (Vec::from_iter(groups.iter().copied()), dir.join(round.to_string()));
-            let backup = self.load_at(manifest, &wanted, end, &earlier, &path).await?;
+            let backup = self.load_at(manifest, &wanted, end, &earlier, only, &path).await?;
             let copies = copies_of(&backup, directory, wanted).await?;
             let (mut partitions, mut gaps) = (HashMap::new(), Vec::new());
             for record in mailboxes {

@@ -48,6 +48,7 @@ pub use commands::apply::REMEMBERED_COMMANDS;
 pub use commands::preconditions::folders_hash;
 pub use copies::backup::{BackupReader, PairKind, StateLoader, StatePair, StoredBody};
 pub use copies::backup_moves::MovePair;
+pub use copies::backup_selection::StateSelection;
 pub use copies::claims::BodyClaimer;
 pub use copies::export::{Export, ExportVisit, ExportedBody, ExportedMessage};
 pub use copies::snapshot::{SNAPSHOT_FORMAT, SnapshotReader, SnapshotWriter};

@@ -15,6 +15,7 @@ mod gaps;
 mod histories;
 mod immutable;
 mod moves;
+mod one_mailbox;
 mod prune;
 mod repositories;
 mod restored;

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use quorumail_backup::{
-    Depth, GroupManifest, MailboxCopies, Manifest, ManifestDraft, Repository, Which, take_group,
+    Depth, GroupManifest, LoadedMailboxes, MailboxCopies, Manifest, ManifestDraft, ReplayEnd, Repository,
+    Which, take_group,
 };
 use quorumail_store::{
     Applied, BodyQuery, BodyReply, MAILBOX_DATA_LEVEL, MoveChange, MoveId, MovePage, MoveQuery, MoveReply,
@@ -228,7 +229,14 @@ impl History {
         let wanted = (&directory, &records[..]);
         let loaded = self.repository.load_mailboxes(manifest, wanted, &groups, until, &path).await.unwrap();
         assert_eq!(loaded.backup.damage(), []);
-        loaded.partitions.get(&MAILBOX).map(|partition| contents(loaded.backup.store(), partition.0))
+        let read = |loaded: &LoadedMailboxes| {
+            loaded.partitions.get(&MAILBOX).map(|partition| contents(loaded.backup.store(), partition.0))
+        };
+        let (end, path) = (until.map(ReplayEnd::Instant), dir.path().join("one"));
+        let one =
+            self.repository.load_mailbox(manifest, (&directory, &records[0]), end, &path).await.unwrap();
+        assert_eq!(read(&one), read(&loaded));
+        read(&one)
     }
 
     /// The backup holds the mailbox as it was at its first moment or later. Returns the groups that were copied again.

@@ -177,6 +177,9 @@ async fn a_repository_of_format_1_is_readable() {
         assert_eq!(loaded.damage(), []);
         let read = messages(loaded.store());
         assert_eq!(read.len() as u64, info.counts.messages);
+        let other = tempfile::tempdir().unwrap();
+        let one = crate::one_mailbox::load_one(&repository, &manifest, None, other.path()).await;
+        assert_eq!(messages(one.store()), read);
         for number in 0..5 {
             let body = read[&("INBOX".to_owned(), Uid(number + 1))].as_ref().unwrap();
             assert_eq!(body[..], message(number.into()));

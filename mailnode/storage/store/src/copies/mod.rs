@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod backup_moves;
+pub(crate) mod backup_selection;
 pub(crate) mod claims;
 pub(crate) mod export;
 pub(crate) mod offers;

@@ -50,7 +50,7 @@ pub(crate) fn keyed_mailbox(key: &[u8]) -> Option<MailboxId> {
 }
 
 /// Whether a key moves with the mailbox.
-pub(super) fn belongs(key: &[u8], mailbox: MailboxId) -> bool {
+pub(crate) fn belongs(key: &[u8], mailbox: MailboxId) -> bool {
     match key.first() {
         Some(&keys::DESK_RECORD) => key.starts_with(&desk::record_key(&mailbox_data::space(mailbox), "")),
         Some(&keys::DESK_SPACE) => key[1..] == *mailbox_data::space(mailbox).as_bytes(),
@@ -59,7 +59,7 @@ pub(super) fn belongs(key: &[u8], mailbox: MailboxId) -> bool {
 }
 
 /// The prefixes of all keys that move with the mailbox, for [`walk`].
-pub(super) fn prefixes(mailbox: MailboxId) -> Vec<Vec<u8>> {
+pub(crate) fn prefixes(mailbox: MailboxId) -> Vec<Vec<u8>> {
     let space = mailbox_data::space(mailbox);
     let data = [desk::record_key(&space, ""), keys::text(keys::DESK_SPACE, &space)];
     MOVED_TAGS.into_iter().map(|tag| keys::mailbox(tag, mailbox)).chain(data).collect()

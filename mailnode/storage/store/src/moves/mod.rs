@@ -18,7 +18,7 @@ pub(crate) use self::layout::reference;
 pub use self::query::{MovePage, MoveQuery, MoveReply};
 pub(crate) use self::{
     admission::{Admission, drop_outcomes},
-    layout::{keyed_mailbox, walk},
+    layout::{belongs, keyed_mailbox, prefixes, walk},
     steps::{clean_settled, settle, step},
 };
 use crate::{

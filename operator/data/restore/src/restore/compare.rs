@@ -41,7 +41,7 @@ pub async fn compare(
     let tally = Tally::new(progress, &parts);
     directory.report_damage(&tally);
     let groups = parts.groups(Some(&directory.manifest));
-    let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
+    let opened = directory.with_partitions(&groups, &mut parts, &request.scope, &tally).await?;
     drop(directory);
     opened.count(&parts, &request.scope, &tally).await?;
     let ahead = Ahead::new(&opened.loaded);

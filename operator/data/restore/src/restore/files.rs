@@ -71,7 +71,7 @@ pub async fn restore_to_files(
     if groups.is_empty() {
         return Ok(tally.finish(&directory, begun, false));
     }
-    let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
+    let opened = directory.with_partitions(&groups, &mut parts, &request.scope, &tally).await?;
     // Frees its caches.
     drop(directory);
     opened.count(&parts, &request.scope, &tally).await?;

@@ -3,23 +3,31 @@
 
 use quorumail_backup::LoadedMailboxes;
 
-use super::{Opened, RestoreError, Tally, scope::Parts, scratch_directory};
+use super::{Opened, RestoreError, Scope, Tally, scope::Parts, scratch_directory};
 
 impl Opened {
     /// Opens `groups` of the backup whose directory this is, and points each mailbox of `parts` to its whole copy. One
-    /// that has none is reported and left out.
+    /// that has none is reported and left out. If the scope is a mailbox or a folder, only that mailbox can be read.
     pub(super) async fn with_partitions(
         &self,
         groups: &[u32],
         parts: &mut Parts,
+        scope: &Scope,
         tally: &Tally<'_>,
     ) -> Result<Self, RestoreError> {
         let (repository, manifest, end) = (self.repository.clone(), self.manifest.clone(), self.end);
         let (dir, directory) = (scratch_directory(self.scratch.as_deref())?, self.store().directory());
         let records: Vec<_> = parts.mailboxes.iter().filter_map(|part| part.record.clone()).collect();
-        let mailboxes = (&directory, records.as_slice());
-        let LoadedMailboxes { backup, partitions } =
-            repository.load_mailboxes_to(&manifest, mailboxes, groups, end, dir.path()).await?;
+        let LoadedMailboxes { backup, partitions } = match (scope, records.as_slice()) {
+            (Scope::Mailbox(_) | Scope::Folder { .. }, [record]) => {
+                repository.load_mailbox(&manifest, (&directory, record), end, dir.path()).await?
+            }
+            (_, records) => {
+                repository
+                    .load_mailboxes_to(&manifest, (&directory, records), groups, end, dir.path())
+                    .await?
+            }
+        };
         parts.mailboxes.retain_mut(|part| {
             // The archive of a mailing list never moves.
             let Some(record) = &part.record else { return true };

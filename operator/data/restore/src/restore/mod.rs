@@ -541,7 +541,7 @@ pub async fn restore(
         let source = &directory.manifest.cluster.uid;
         parts.mailboxes.extend(deleted::create_mailboxes(admin, &accounts, source, request, &tally).await?);
     }
-    let opened = directory.with_partitions(&groups, &mut parts, &tally).await?;
+    let opened = directory.with_partitions(&groups, &mut parts, &request.scope, &tally).await?;
     let deleted_parts: Vec<_> = parts.mailboxes.extract_if(.., |part| part.is_deleted()).collect();
     // Frees its caches.
     drop(directory);
