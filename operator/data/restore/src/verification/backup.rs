@@ -77,6 +77,8 @@ pub(super) struct Backups<'a> {
     wait: Duration,
     /// The state of each group in the backup, for a standby that has no archive to follow.
     pub(super) digests: BTreeMap<u32, StateDigest>,
+    /// Whether there may be such a standby.
+    needs_digests: bool,
     pub(super) read_bytes: u64,
 }
 
@@ -101,6 +103,7 @@ impl<'a> Backups<'a> {
             known_progress: old(CopyKind::Backup).map_or(0, |proof| proof.progress),
             wait: run.options.wait,
             digests: BTreeMap::new(),
+            needs_digests: false,
             read_bytes: 0,
         }
     }
@@ -155,6 +158,8 @@ impl<'a> Backups<'a> {
         if self.run.options.backup.is_none() {
             self.find_archive(repository).await;
         }
+        self.needs_digests =
+            self.archive.is_none() && !repository.standby_nodes().await.is_ok_and(|nodes| nodes.is_empty());
         match self.open(repository).await {
             Ok(Some(examination)) => {
                 self.backup.until = Timestamp::from_millisecond(examination.backup().started.0).ok();
@@ -303,7 +308,9 @@ impl<'a> Backups<'a> {
             // A group that has had no command since the upgrade has no identity, and without mail it needs none.
             _ => is_empty,
         };
-        self.digests.insert(group, digest(&store, group).await?);
+        if self.needs_digests {
+            self.digests.insert(group, digest(&store, group).await?);
+        }
         if let Some(mut evidence) = self.archive.take() {
             if !bad.is_empty() {
                 evidence.add(Verdict::Differs, Some(group), CONTINUES_DAMAGE);
