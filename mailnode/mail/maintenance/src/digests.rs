@@ -147,7 +147,11 @@ pub async fn examine_with(
         drop(capture);
         let mut report = ReplicaReport { digest, ..Default::default() };
         let is_wanted = match scan {
-            Some(scan) => scan.run(&store, group, &mut pace, &mut report)?,
+            Some(scan) => {
+                // A full verification also makes the next backup read all records. ADR 72.
+                store.forget_backup_notes(group)?;
+                scan.run(&store, group, &mut pace, &mut report)?
+            }
             None => true,
         };
         Ok(is_wanted.then_some(report))

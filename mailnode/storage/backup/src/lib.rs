@@ -41,6 +41,7 @@ mod load;
 mod lost_bodies;
 mod manifest;
 mod moves;
+mod notes;
 mod objects;
 mod pack;
 mod pack_table;

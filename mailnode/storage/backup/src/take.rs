@@ -27,6 +27,7 @@ use crate::{
     },
     known::KnownBodies,
     leftovers::Leftovers,
+    notes::{ChunkCounts, ChunkNote, Notes, RunNote},
     pack::{PackWriter, buffer_of},
     pack_table::PackTable,
     parent::Parent,
@@ -399,6 +400,9 @@ struct Taker<'a, P> {
     left: Option<Arc<Leftovers>>,
     root: GroupRoot,
     counts: Counts,
+    /// Of the replica's last backup, and of this one.
+    earlier: Arc<Notes>,
+    notes: Notes,
 }
 
 impl<'a, P: Fn(Progress)> Taker<'a, P> {
@@ -410,7 +414,10 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         is_first: bool,
         shared: &'a Shared<P>,
     ) -> Self {
+        let earlier = Notes::of_last_backup(&reader);
         Self {
+            notes: earlier.successor(),
+            earlier,
             io,
             reader,
             parent: parent.map(Arc::new),
@@ -455,34 +462,81 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         let uses = self.table.iter();
         manifest.packs =
             uses.map(|(pack, live_bytes)| PackUse { pack, bytes: self.bytes_of(pack), live_bytes }).collect();
+        self.notes.keep(&self.reader);
         Ok(manifest)
     }
 
     fn take_state(&mut self) -> Result<(), RepositoryError> {
-        let (mut chunk, mut first_key, mut messages, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
+        let (mut chunk, mut first_key, mut counts) = (Vec::new(), Vec::new(), ChunkCounts::default());
         while let Some(pair) = self.reader.next_pair()? {
             self.io.yield_if_busy()?;
             if chunks::is_cut(self.io.keys(), chunk.len(), &pair.key, &pair.value) {
-                self.add_chunk(mem::take(&mut first_key), &chunk, messages)?;
+                self.add_state_chunk(mem::take(&mut first_key), &chunk, mem::take(&mut counts))?;
                 chunk.clear();
-                messages = 0;
             }
             if chunk.is_empty() {
+                if self.skip_chunks(&pair.key) {
+                    continue;
+                }
                 first_key.clone_from(&pair.key);
             }
             match pair.kind {
-                PairKind::Mailbox => self.counts.mailboxes += 1,
-                PairKind::Message => messages += 1,
-                PairKind::Body(_, len) => bytes += u64::from(len),
+                PairKind::Mailbox => counts.mailboxes += 1,
+                PairKind::Message => counts.messages += 1,
+                PairKind::Body(_, len) => counts.body_bytes += u64::from(len),
                 PairKind::Other => {}
             }
             chunks::push(&mut chunk, &pair.key, &pair.value);
         }
         if !chunk.is_empty() {
-            self.add_chunk(first_key, &chunk, messages)?;
+            self.add_state_chunk(first_key, &chunk, counts)?;
+        }
+        let mut bytes = 0;
+        for ChunkNote { counts, .. } in &self.notes.chunks {
+            self.counts.mailboxes += u64::from(counts.mailboxes);
+            self.counts.messages += u64::from(counts.messages);
+            bytes += counts.body_bytes;
         }
         self.shared.total_bytes.store(bytes, Ordering::Relaxed);
         Ok(())
+    }
+
+    fn add_state_chunk(
+        &mut self,
+        first_key: Vec<u8>,
+        chunk: &[u8],
+        counts: ChunkCounts,
+    ) -> Result<(), RepositoryError> {
+        let hash = self.add_chunk(first_key.clone(), chunk, counts.messages)?;
+        self.notes.chunks.push(ChunkNote { first_key, hash, counts });
+        Ok(())
+    }
+
+    /// Reuses the parent's chunks from `key` on without reading them, as long as they are unchanged. Returns whether
+    /// there was one; the reader then continues after the last.
+    fn skip_chunks(&mut self, key: &[u8]) -> bool {
+        let Some(parent) = &self.parent else { return false };
+        let Some(first) = self.earlier.chunk_at(key) else { return false };
+        let (chunks, mut next) = (&self.earlier.chunks, first);
+        let start_of = |number: usize| chunks.get(number).map(|note| note.first_key.as_slice());
+        while let Some(note) = chunks.get(next)
+            && self.reader.are_pairs_unchanged(&note.first_key, start_of(next + 1))
+            && let Some((_, blob)) = parent.chunk(&note.hash)
+        {
+            let (first_key, at) = (note.first_key.clone(), self.table.place_twice(&blob));
+            self.root.chunks.push(ChunkEntry {
+                first_key,
+                hash: note.hash,
+                at,
+                messages: note.counts.messages,
+            });
+            self.notes.chunks.push(note.clone());
+            next += 1;
+        }
+        if next > first {
+            self.reader.skip_pairs_to(start_of(next));
+        }
+        next > first
     }
 
     /// In chunks of their own, which a reader of the state can skip.
@@ -499,12 +553,19 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
             }
             chunks::push(&mut chunk, &key, &value);
         }
-        if chunk.is_empty() { Ok(()) } else { self.add_chunk(first_key, &chunk, 0) }
+        if !chunk.is_empty() {
+            self.add_chunk(first_key, &chunk, 0)?;
+        }
+        Ok(())
     }
 
-    fn add_chunk(&mut self, first_key: Vec<u8>, chunk: &[u8], messages: u32) -> Result<(), RepositoryError> {
+    fn add_chunk(
+        &mut self,
+        first_key: Vec<u8>,
+        chunk: &[u8],
+        messages: u32,
+    ) -> Result<Hash, RepositoryError> {
         self.check_cancelled()?;
-        self.counts.messages += u64::from(messages);
         let hash = self.io.keys().hash(chunk);
         let blob = match self.parent.as_ref().and_then(|parent| parent.chunk(&hash)) {
             Some((_, blob)) => blob,
@@ -515,7 +576,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         };
         let at = self.table.place_twice(&blob);
         self.root.chunks.push(ChunkEntry { first_key, hash, at, messages });
-        Ok(())
+        Ok(hash)
     }
 
     fn take_bodies(&mut self, parent_root: Option<BlobRef>, log_index: u64) -> Result<(), RepositoryError> {
@@ -535,12 +596,36 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
                     saved_bytes = self.bodies.closed_bytes;
                 }
             }
-            range.push(body);
+            if !(range.is_empty() && self.skip_runs(body.id)) {
+                range.push(body);
+            }
         }
         if !range.is_empty() {
             self.add_run(&range)?;
         }
         Ok(())
+    }
+
+    /// [`Taker::skip_chunks`] for the runs from the one on that begins with `body`.
+    fn skip_runs(&mut self, body: BodyId) -> bool {
+        let (earlier, range) = (Arc::clone(&self.earlier), body.0 / RUN_BODIES);
+        let mut last = None;
+        for note in earlier.runs_from(range) {
+            // Includes the ranges before it that had no bodies.
+            let from = last.unwrap_or(BodyId(range * RUN_BODIES));
+            let ids = note.ids.filter(|_| self.reader.are_bodies_unchanged(from..=note.last_id()));
+            let Some(entry) = ids.and_then(|ids| self.share_run(note.range, &ids)) else { break };
+            self.advance(entry.bodies.into(), entry.bytes);
+            self.counts.bodies += u64::from(entry.bodies);
+            self.counts.body_bytes += entry.bytes;
+            self.root.runs.push(entry);
+            self.notes.runs.push(*note);
+            last = Some(note.last_id());
+        }
+        if let Some(last) = last {
+            self.reader.skip_bodies_through(last);
+        }
+        last.is_some()
     }
 
     /// The bodies of one range of ids, of which there is at least one.
@@ -561,6 +646,7 @@ impl<'a, P: Fn(Progress)> Taker<'a, P> {
         self.counts.bodies += u64::from(count);
         self.counts.body_bytes += bytes;
         self.root.runs.push(entry);
+        self.notes.runs.push(RunNote { range, ids: is_identified.then_some(ids) });
         Ok(())
     }
 

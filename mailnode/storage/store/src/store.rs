@@ -546,6 +546,9 @@ impl Store {
 
     /// Removes all keys of a space that no group uses.
     pub(crate) fn clear_space(&self, space: u32) -> Result<(), StoreError> {
+        if let Some(stamps) = self.0.index.range_stamps() {
+            stamps.remove(space);
+        }
         self.clear_prefix(&space.to_be_bytes())
     }
 

@@ -21,4 +21,5 @@ mod restored;
 mod s3;
 mod samples;
 mod stores;
+mod unchanged;
 mod world;

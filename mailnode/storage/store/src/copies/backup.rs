@@ -3,6 +3,8 @@
 //! A backup stores bodies apart from the state that refers to them, so that it can skip those that it already has. To
 //! read a backup, its pairs are loaded into a store whose [`Bodies`](crate::Bodies) read from the backup's repository.
 
+use std::{any::Any, ops::RangeInclusive, sync::Arc};
+
 use bytes::Bytes;
 
 use crate::{
@@ -10,7 +12,8 @@ use crate::{
     body_store::body_table::{BodyEntry, BodyState},
     database::{
         index::{Batch, Iter},
-        txn::{Pairs, View},
+        range_stamps::Notes,
+        txn::{Pairs, SnapshotView, View},
     },
     derived::{DerivedExport, DerivedRecord},
     keys,
@@ -74,6 +77,9 @@ pub struct BackupReader {
     ticket: u64,
     position: Vec<u8>,
     /// `None` if the group holds nothing.
+    view: Option<SnapshotView<'static>>,
+    /// What an earlier reader has left.
+    notes: Option<Notes>,
     pairs: Option<Pairs>,
     bodies: Option<Iter>,
     base: Option<Base>,
@@ -98,6 +104,8 @@ impl Store {
             group,
             ticket,
             position: Vec::new(),
+            view: None,
+            notes: None,
             pairs: None,
             bodies: None,
             base: None,
@@ -112,9 +120,20 @@ impl Store {
             reader.base = crate::cold_storage::base::get(&view)?;
             reader.pairs = Some(view.replicated());
             reader.bodies = Some(range(&[keys::BODY]));
+            reader.notes = self.0.index.range_stamps().and_then(|stamps| stamps.track(view.space));
+            reader.view =
+                Some(SnapshotView { snapshot: view.snapshot.clone().into_owned(), space: view.space });
             reader.derived = DerivedExport::open(view, group)?;
         }
         Ok(reader)
+    }
+
+    /// Drops the group's [notes](BackupReader::notes), so that its next backup from this replica reads all records.
+    pub fn forget_backup_notes(&self, group: u32) -> Result<(), StoreError> {
+        if let (Some(stamps), Some(view)) = (self.0.index.range_stamps(), self.view(group)?) {
+            stamps.forget_notes(view.space);
+        }
+        Ok(())
     }
 
     /// Starts to replace the group's state with one from a backup.
@@ -156,6 +175,7 @@ impl BackupReader {
             }
             _ => (PairKind::Other, value),
         };
+        self.count_record();
         Ok(Some(StatePair { key: key.to_vec(), value: value.to_vec(), kind }))
     }
 
@@ -171,6 +191,7 @@ impl BackupReader {
             let (key, value) = pair?;
             let BodyEntry { state, place } = BodyEntry::decode(&value)?;
             if state.parts.is_empty() {
+                self.count_record();
                 return Ok(Some(StoredBody {
                     id: body_of(&key[4..])?,
                     len: state.len,
@@ -180,6 +201,12 @@ impl BackupReader {
             }
         }
         Ok(None)
+    }
+
+    fn count_record(&self) {
+        if let Some(counts) = self.store.0.index.counts() {
+            counts.backup_record();
+        }
     }
 
     /// The bytes of a body that this reader returned. A corrupt one is repaired from another replica.
@@ -192,6 +219,55 @@ impl BackupReader {
             return Err(StoreError::Bodies(reason));
         }
         Ok(bytes)
+    }
+}
+
+/// Skipping what has not changed since an earlier backup. ADR 72.
+impl BackupReader {
+    /// What an earlier reader of this replica has [kept](BackupReader::keep_notes), if it is still in memory.
+    pub fn notes<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        Arc::clone(&self.notes.as_ref()?.content).downcast::<T>().ok()
+    }
+
+    /// Leaves notes about this state, which take `bytes` of memory, for later readers. Changes are tracked separately
+    /// for the ranges that begin at the keys in `starts`.
+    pub fn keep_notes<T: Any + Send + Sync>(&self, notes: T, bytes: usize, starts: Vec<Vec<u8>>) {
+        if let (Some(stamps), Some(view)) = (self.store.0.index.range_stamps(), &self.view)
+            && let Some(seen) = view.snapshot.last_batch()
+        {
+            stamps.keep(view.space, starts, Notes { seen, content: Arc::new(notes) }, bytes);
+        }
+    }
+
+    /// Whether the pairs from `start` on and before `end` are certainly the same as in the state of the notes.
+    pub fn are_pairs_unchanged(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        let (Some(stamps), Some(view), Some(notes)) =
+            (self.store.0.index.range_stamps(), &self.view, &self.notes)
+        else {
+            return false;
+        };
+        // A concurrent backup may have left notes of a later state than this one.
+        let seen = view.snapshot.last_batch().map(|seen| seen.min(notes.seen));
+        seen.is_some_and(|seen| stamps.is_unchanged(view.space, seen, start, end))
+    }
+
+    /// The same for the bodies with these ids.
+    pub fn are_bodies_unchanged(&self, ids: RangeInclusive<BodyId>) -> bool {
+        let end = keys::after(&keys::body(*ids.end()));
+        self.are_pairs_unchanged(&keys::body(*ids.start()), Some(end.as_slice()))
+    }
+
+    /// Makes [`BackupReader::next_pair`] continue at a key, or with `None` at the end.
+    pub fn skip_pairs_to(&mut self, key: Option<&[u8]>) {
+        self.pairs = self.view.as_ref().zip(key).map(|(view, key)| view.replicated_from(key));
+    }
+
+    /// Makes [`BackupReader::next_body`] continue after an id.
+    pub fn skip_bodies_through(&mut self, last: BodyId) {
+        self.bodies = self.view.as_ref().map(|view| {
+            let start = keys::after(&keys::in_space(view.space, &keys::body(last)));
+            view.snapshot.range(start..keys::after(&keys::in_space(view.space, &[keys::BODY])))
+        });
     }
 }
 

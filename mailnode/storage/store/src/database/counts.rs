@@ -14,6 +14,8 @@ pub struct IndexOperations {
     pub reads: u64,
     /// Keys that were written or removed.
     pub writes: u64,
+    /// Pairs and bodies that were passed to backups.
+    pub backup_records: u64,
 }
 
 #[derive(Default)]
@@ -21,6 +23,7 @@ pub(crate) struct Counts {
     cached_reads: AtomicU64,
     reads: AtomicU64,
     writes: AtomicU64,
+    backup_records: AtomicU64,
 }
 
 impl Counts {
@@ -30,6 +33,10 @@ impl Counts {
 
     pub(crate) fn read(&self) {
         self.reads.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn backup_record(&self) {
+        self.backup_records.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn wrote(&self, keys: usize) {
@@ -44,6 +51,7 @@ impl Store {
             cached_reads: counts.cached_reads.load(Relaxed),
             reads: counts.reads.load(Relaxed),
             writes: counts.writes.load(Relaxed),
+            backup_records: counts.backup_records.load(Relaxed),
         })
     }
 }

@@ -22,6 +22,7 @@ use crate::{
         counts::Counts,
         faults::Faults,
         index_cache::{self, Column, IndexCache},
+        range_stamps::RangeStamps,
         recovery,
         write_back::WriteBack,
     },
@@ -55,6 +56,7 @@ struct Disk {
     /// is still being inserted.
     latest: RwLock<(fjall::Snapshot, u64)>,
     cache: Arc<IndexCache>,
+    ranges: RangeStamps,
     faults: Arc<Faults>,
     write_back: WriteBack,
 }
@@ -111,6 +113,7 @@ impl Index {
             committing,
             latest,
             cache,
+            ranges: RangeStamps::default(),
             faults,
             write_back,
         })))
@@ -126,6 +129,15 @@ impl Index {
     pub(crate) fn faults(&self) -> Option<&Faults> {
         match &self.0 {
             Form::Disk(disk) => Some(&*disk.faults),
+            #[cfg(feature = "simulation")]
+            Form::Memory(_) => None,
+        }
+    }
+
+    /// `None` for an index in memory.
+    pub(crate) fn range_stamps(&self) -> Option<&RangeStamps> {
+        match &self.0 {
+            Form::Disk(disk) => Some(&disk.ranges),
             #[cfg(feature = "simulation")]
             Form::Memory(_) => None,
         }
@@ -196,25 +208,23 @@ impl Disk {
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         self.cache.counts.wrote(batch.0.len());
         let mut writes = self.database.batch();
-        let (mut stamps, mut records) = (Vec::new(), Vec::new());
-        for (key, value) in batch.0 {
-            stamps.extend(self.cache.stamp_of(&key));
-            match &value {
+        let mut stamps = Vec::new();
+        for (key, value) in &batch.0 {
+            stamps.extend(self.cache.stamp_of(key));
+            match value {
                 Some(value) => writes.insert(&self.keyspace, key.as_slice(), value.clone()),
                 None => writes.remove(&self.keyspace, key.as_slice()),
-            }
-            if index_cache::is_cached_record(&key) {
-                records.push((key, value));
             }
         }
         let number = {
             let _turn = self.committing.lock();
+            self.ranges.stamp(self.cache.written() + 1, batch.0.iter().map(|(key, _)| key.as_slice()));
             let number = self.cache.write(&stamps, || writes.commit())?;
             let latest = self.database.snapshot();
             *self.latest.write() = (latest, number);
             number
         };
-        for (key, value) in records {
+        for (key, value) in batch.0.into_iter().filter(|(key, _)| index_cache::is_cached_record(key)) {
             self.cache.keep_record(key, value.as_deref(), number);
         }
         self.write_back.committed();
@@ -270,6 +280,15 @@ impl Snapshot<'_> {
             SnapshotForm::Disk(_, (_, seen), cache, _) => cache.column(prefix, *seen, read),
             #[cfg(feature = "simulation")]
             SnapshotForm::Memory(_) => read().map(Arc::new),
+        }
+    }
+
+    /// The number of the last batch that it contains; `None` for an index in memory.
+    pub(crate) fn last_batch(&self) -> Option<u64> {
+        match &self.0 {
+            SnapshotForm::Disk(_, (_, seen), _, _) => Some(*seen),
+            #[cfg(feature = "simulation")]
+            SnapshotForm::Memory(_) => None,
         }
     }
 

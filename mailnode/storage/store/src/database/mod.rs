@@ -8,6 +8,7 @@ pub(crate) mod index;
 pub(crate) mod index_cache;
 #[cfg(feature = "simulation")]
 pub(crate) mod memory;
+pub(crate) mod range_stamps;
 pub(crate) mod records;
 pub(crate) mod recovery;
 pub(crate) mod txn;

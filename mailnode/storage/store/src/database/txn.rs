@@ -92,15 +92,20 @@ pub(crate) type Pairs = std::iter::Flatten<std::vec::IntoIter<Iter>>;
 impl SnapshotView<'_> {
     /// The replicated state, ascending. It seeks past the local keys, which may be most of the space.
     pub(crate) fn replicated(&self) -> Pairs {
-        let (mut ranges, mut start) = (Vec::new(), in_space(self.space, &[]));
-        let end = after(&start);
+        self.replicated_from(&[])
+    }
+
+    /// [`SnapshotView::replicated`], from a key on.
+    pub(crate) fn replicated_from(&self, from: &[u8]) -> Pairs {
+        let (mut ranges, mut start) = (Vec::new(), in_space(self.space, from));
+        let end = after(&in_space(self.space, &[]));
         for tag in (0..u8::MAX).filter(|tag| is_local(&[*tag])) {
             let local = in_space(self.space, &[tag]);
             let next = after(&local);
             if start < local {
                 ranges.push(self.snapshot.range(start..local));
             }
-            start = next;
+            start = start.max(next);
         }
         ranges.push(self.snapshot.range(start..end));
         ranges.into_iter().flatten()
