@@ -22,4 +22,5 @@ mod restored;
 mod s3;
 mod samples;
 mod stores;
+mod unchanged;
 mod world;
