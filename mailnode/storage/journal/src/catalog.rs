@@ -44,6 +44,8 @@ pub(crate) struct State {
     /// The limit of `pool`.
     max_pool: usize,
     pub(crate) floor: u64,
+    /// Rises when a segment is added, sealed or removed, and when the floor moves.
+    pub(crate) revision: u64,
     /// Never repeats within a process, so that a stale position finds nothing rather than another body.
     next_kept: u64,
     salts: Option<Salts>,
@@ -61,6 +63,7 @@ impl State {
 
     /// Returns the length of the segment; 0 if there is none.
     fn remove(&mut self, number: u64) -> u64 {
+        self.revision += 1;
         let bytes = self.segments.remove(&number).map_or(0, |known| known.bytes);
         *self.total(number) -= bytes;
         bytes
@@ -219,7 +222,9 @@ impl Catalog {
         file.sync_data()?;
         self.disk.rename(&unfinished, FLOOR_FILE)?;
         self.disk.sync_dir()?;
-        self.state.lock().floor = number;
+        let mut state = self.state.lock();
+        state.floor = number;
+        state.revision += 1;
         Ok(())
     }
 

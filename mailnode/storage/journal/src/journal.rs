@@ -317,7 +317,7 @@ impl Journal {
     }
 
     /// All segments, those of the log first, each class in the order of writing. Blocking I/O the first time, because
-    /// opening does not count the records of segments below the floor.
+    /// opening does not count the records of the segments that it does not need.
     ///
     /// # Errors
     /// When reading a segment fails with an I/O error.
@@ -333,9 +333,9 @@ impl Journal {
                 None if !known.sealed => 0,
                 None => match self.count(number) {
                     Ok(records) => records,
-                    Err(ReadError::NotFound { .. }) => continue,
+                    Err(ReadError::NotFound { .. }) if !self.shared.catalog.has(number) => continue,
                     // Its records cannot be counted, but it exists, and must not fail the whole list.
-                    Err(ReadError::Damaged { .. }) => {
+                    Err(ReadError::Damaged { .. } | ReadError::NotFound { .. }) => {
                         self.note_records(number, 0);
                         0
                     }
@@ -372,6 +372,11 @@ impl Journal {
         let state = self.shared.catalog.state.lock();
         let sealed = state.segments.iter().filter(|(_, known)| known.sealed);
         sealed.map(|(number, known)| (*number, known.bytes)).collect()
+    }
+
+    /// A number that rises whenever the sealed segments or the floor change. No I/O.
+    pub fn revision(&self) -> u64 {
+        self.shared.catalog.state.lock().revision
     }
 
     /// The first sealed segment whose number is at least `from`. No I/O.

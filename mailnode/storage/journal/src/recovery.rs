@@ -3,9 +3,15 @@
 //! Log segments from the floor on are visited in order: sealed ones through their side index, and the newest by reading
 //! it. Its first invalid record is either a torn tail, and the journal continues there, or corruption of synced data,
 //! and the journal is rejected. Segments below the floor and kept segments only hold data that callers refer to, so
-//! their corruption is left to readers and the scrubber. Nothing is changed on disk until all checks have passed.
+//! their corruption is left to readers and the scrubber, and few of them are read at all. Nothing is changed on disk
+//! until all checks have passed.
 
-use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::PathBuf,
+    sync::Arc,
+};
 
 use crate::{
     HEAD_BYTES, OpenError, Options, Position, StreamId,
@@ -35,7 +41,7 @@ pub(crate) struct Recovered {
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Position, StreamId, &[u8]);
 
 struct SegmentFile {
-    /// `None` if the header is corrupt and startup does not need the segment.
+    /// `None` if startup does not need the segment, and its header is corrupt or was not read.
     header: Option<SegmentHeader>,
     bytes: u64,
 }
@@ -60,9 +66,8 @@ pub(crate) fn recover(
     let floor = floor.unwrap_or(1);
 
     let mut known: BTreeMap<u64, SegmentMeta> = BTreeMap::new();
-    for (&number, SegmentFile { header, bytes }) in &found {
-        let records = if header.is_some() { None } else { Some(0) };
-        known.insert(number, SegmentMeta { bytes: *bytes, records, sealed: true });
+    for (&number, file) in &found {
+        known.insert(number, SegmentMeta { bytes: file.bytes, records: None, sealed: true });
     }
     let mut newest = None;
     for number in log.iter().copied().filter(|number| *number >= floor) {
@@ -130,7 +135,7 @@ fn read_floor(disk: &dyn Disk) -> Result<Option<u64>, OpenError> {
     decode_floor(&bytes).map(Some).map_err(|bad| refuse(FLOOR_FILE.to_owned(), bad))
 }
 
-/// Reads the headers of all segments and checks that the log has no gap from the floor on.
+/// Lists the segments, reads the headers that startup needs, and checks that the log has no gap from the floor on.
 fn find(
     disk: &dyn Disk,
     files: &[String],
@@ -140,20 +145,24 @@ fn find(
     let (was_set, floor) = (floor.is_some(), floor.unwrap_or(1));
     let mut numbers: Vec<u64> = files.iter().filter_map(|file| segment::number_of(file)).collect();
     numbers.sort_unstable();
-    for number in prefetched(disk, &numbers, segment::name) {
+    let mut headers = BTreeMap::new();
+    for number in prefetched(disk, &segments_to_read(files, &numbers, floor)) {
         let is_needed = (floor..segment::FIRST_KEPT).contains(&number);
-        let header = match open(disk, number) {
-            Ok((_, header)) => Some(header),
+        match open(disk, number) {
+            Ok((_, header)) => {
+                headers.insert(number, header);
+            }
             Err(error @ (OpenError::Damaged { .. } | OpenError::Foreign { .. })) if !is_needed => {
                 tracing::error!(%error, "skipping a segment that is not needed for startup");
-                None
             }
             Err(error) => return Err(error),
-        };
+        }
+    }
+    for number in numbers {
         let name = segment::name(number);
         let len = disk.open(&name).and_then(|file| file.len());
         let bytes = len.map_err(io_error("inspect", disk.path(&name)))?;
-        found.insert(number, SegmentFile { header, bytes });
+        found.insert(number, SegmentFile { header: headers.remove(&number), bytes });
     }
     if found.is_empty() && !was_set {
         return Ok(found);
@@ -165,11 +174,25 @@ fn find(
     }
 }
 
-/// Yields `numbers`, and has the disk fetch the headers of their files ahead, many at a time. A TiB has 16,384
-/// segments, so one read after the other would make startup wait for that many round trips to the volume.
-fn prefetched(disk: &dyn Disk, numbers: &[u64], name: fn(u64) -> String) -> impl Iterator<Item = u64> {
+/// Those of the ascending `numbers` whose headers startup reads: the log from the floor on, and the kept segments that
+/// may lack a seal. A side index is written only after the seal has been synced, so its name is proof of one.
+///
+/// Of the other segments only the newest of each class is read, to refuse a later format. A version never appends to a
+/// journal that has a later format, so no older segment can have one.
+fn segments_to_read(files: &[String], numbers: &[u64], floor: u64) -> Vec<u64> {
+    let indexed: BTreeSet<u64> = files.iter().filter_map(|file| segment::number_of_index(file)).collect();
+    let (log, kept) = numbers.split_at(numbers.partition_point(|number| *number < segment::FIRST_KEPT));
+    let log = &log[log.partition_point(|number| *number < floor).saturating_sub(1)..];
+    let newest = kept.last();
+    let kept = kept.iter().filter(|number| !indexed.contains(*number) || Some(*number) == newest);
+    log.iter().chain(kept).copied().collect()
+}
+
+/// Yields `numbers`, and has the disk fetch the headers of their files ahead, many at a time, so that startup does not
+/// wait for one round trip to the volume after the other.
+fn prefetched(disk: &dyn Disk, numbers: &[u64]) -> impl Iterator<Item = u64> {
     numbers.chunks(PREFETCHED_FILES).flat_map(move |batch| {
-        batch.iter().for_each(|number| disk.prefetch(&name(*number)));
+        batch.iter().for_each(|number| disk.prefetch(&segment::name(*number)));
         batch.iter().copied()
     })
 }
@@ -261,7 +284,7 @@ fn find_unsealed(
     known: &mut BTreeMap<u64, SegmentMeta>,
 ) -> Result<Vec<Scanned>, OpenError> {
     let mut unsealed = Vec::new();
-    for number in prefetched(disk, kept, segment::index_name) {
+    for &number in kept {
         let Some(header) = &found[&number].header else { continue };
         let name = segment::index_name(number);
         let count = index::count(disk, header);

@@ -389,3 +389,53 @@ fn rot_in_what_no_start_needs_does_not_keep_the_journal_from_being_opened() {
     drop(journal);
     assert!(matches!(open(&options), Err(OpenError::Version { found: 3, .. })));
 }
+
+#[test]
+fn a_start_does_not_read_old_sealed_segments() {
+    let dir = TempDir::new().unwrap();
+    let options = options(&dir);
+    write(&options, &vec![vec![vec![1; 100]]; 20]);
+    let (journal, _) = open(&options).unwrap();
+    journal.set_floor(4).unwrap();
+    let record = Record { stream: StreamId(9), payload: vec![Bytes::from(vec![2; 400])] };
+    let kept = journal.keep(&vec![record; 3]).unwrap();
+    drop(journal);
+    // Whoever reads one of these headers refuses the journal.
+    for file in ["0000000000000001.seg", "0000000000000000.kept"] {
+        let path = options.dir.join(file);
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[8] = 3;
+        let crc = crc32c::crc32c(&bytes[..44]);
+        bytes[44..48].copy_from_slice(&crc.to_le_bytes());
+        fs::write(&path, bytes).unwrap();
+    }
+    // A power failure may leave a side index empty.
+    fs::write(options.dir.join("0000000000000001.kept.idx"), b"").unwrap();
+
+    let (journal, _) = open(&options).unwrap();
+
+    assert!(journal.read(kept[0]).is_err(), "a later format is still never interpreted");
+    for position in &kept[1..] {
+        assert_eq!(journal.records(position.segment).unwrap().len(), 1);
+        assert_eq!(journal.read(*position).unwrap(), vec![2; 400]);
+    }
+}
+
+#[test]
+fn the_revision_rises_with_the_floor_and_the_sealed_segments() {
+    let dir = TempDir::new().unwrap();
+    let options = options(&dir);
+    write(&options, &vec![vec![vec![1; 100]]; 20]);
+    let (journal, _) = open(&options).unwrap();
+    let kept = journal.keep(&[Record { stream: StreamId(9), payload: vec![] }]).unwrap();
+    let mut revisions = vec![journal.revision()];
+
+    journal.end_segment(kept[0].segment).unwrap();
+    revisions.push(journal.revision());
+    journal.set_floor(2).unwrap();
+    revisions.push(journal.revision());
+    journal.recycle(1).unwrap();
+    revisions.push(journal.revision());
+
+    assert!(revisions.is_sorted_by(|a, b| a < b), "{revisions:?}");
+}
