@@ -18,6 +18,8 @@ use tokio_util::sync::CancellationToken;
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// Between passes over all indexed folders, which catch the changes that were missed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+/// While nothing changes, the interval doubles up to this.
+const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The share of time spent on indexing while the node's replicas change, and while they do not.
 const BUSY_SHARE: f64 = 0.03;
 const IDLE_SHARE: f64 = 0.33;
@@ -37,6 +39,28 @@ enum Task {
     Emails(u32, MailboxId),
     /// All email indexes, from this one on.
     EmailSweep(u32, MailboxId),
+}
+
+/// When the next sweep is due.
+struct SweepSchedule {
+    next: Instant,
+    /// From that sweep to the one after it.
+    interval: Duration,
+}
+
+impl SweepSchedule {
+    /// Returns whether a sweep begins now. Only a change can be missed, so sweeps become rare on an idle node. They do
+    /// not end, because a repair or a copy-back makes a body readable without a change.
+    fn is_due(&mut self, now: Instant, has_changed: bool) -> bool {
+        if has_changed {
+            (self.next, self.interval) = (self.next.min(now + SWEEP_INTERVAL), SWEEP_INTERVAL);
+        }
+        let is_due = now >= self.next;
+        if is_due {
+            (self.next, self.interval) = (now + self.interval, MAX_SWEEP_INTERVAL.min(self.interval * 2));
+        }
+        is_due
+    }
 }
 
 /// Tasks in turn, each once.
@@ -148,21 +172,23 @@ async fn wait_for_change(changes: &Receiver<Change>) {
 /// Runs until `stop` is cancelled.
 pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
     let (mut changes, mut room) = (store.subscribe(), disk.changes());
-    let (mut queue, mut credit, mut next_sweep) = (Queue::default(), 0.0, Instant::now());
+    let (mut queue, mut credit) = (Queue::default(), 0.0);
+    let mut sweeps = SweepSchedule { next: Instant::now(), interval: SWEEP_INTERVAL };
     while stop.run_until_cancelled(poll_pause(TICK_INTERVAL)).await.is_some() {
-        store.pause_search_indexing(disk.is_nearly_full());
-        if Instant::now() >= next_sweep {
-            queue.sweep();
-            next_sweep = Instant::now() + SWEEP_INTERVAL;
-        }
+        let is_paused = disk.is_nearly_full();
+        store.pause_search_indexing(is_paused);
         let is_busy = queue.follow(&mut changes);
+        // A sweep also makes up for the work that was skipped during a pause.
+        if sweeps.is_due(Instant::now(), is_busy || is_paused) {
+            queue.sweep();
+        }
         // While changes keep coming, they are collected at each tick, which spares each one the wake-up of this task.
         if !is_busy && queue.order.is_empty() && credit >= MAX_CREDIT {
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = wait_for_change(&changes) => {}
                 _ = room.changed() => {}
-                () = tokio::time::sleep_until(next_sweep.into()) => {}
+                () = tokio::time::sleep_until(sweeps.next.into()) => {}
             }
             continue;
         }
@@ -182,6 +208,17 @@ pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sweeps_become_daily_on_an_idle_node_and_hourly_again_after_a_change() {
+        let start = Instant::now();
+        let mut sweeps = SweepSchedule { next: start, interval: SWEEP_INTERVAL };
+
+        let is_due = |hour: &u32| sweeps.is_due(start + SWEEP_INTERVAL * *hour, *hour == 80);
+        let hours: Vec<u32> = (0..=84).filter(is_due).collect();
+
+        assert_eq!(hours, [0, 1, 3, 7, 15, 31, 55, 79, 81, 82, 84]);
+    }
 
     #[tokio::test]
     async fn an_idle_indexer_wakes_for_a_change_without_losing_it() {

@@ -1,6 +1,6 @@
 //! Starts the background work on a node's stored data: compaction, indexing, moves, repair, scrubbing and archiving.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use quorumail_admin::backup::Backups;
 use quorumail_consensus::command_index;
@@ -18,6 +18,9 @@ use quorumail_store::{JournalBodies, Repair};
 
 use super::{Shared, storage::Storage};
 use crate::{metrics::sampled::Sources, sizing::runtime::Sizer};
+
+/// How long compaction waits for the node to become ready. A node with a full disk may need it to get there.
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The parts of that work that the admin API reports on or controls.
 pub(super) struct Maintenance {
@@ -60,7 +63,14 @@ impl Maintenance {
         let maintenance = Self { archiver, backups, repairer, scrub: Arc::clone(&scrubbing.totals) };
         metrics.sample(maintenance.sources(shared, storage, &compaction));
 
-        tokio::spawn(compaction.run_at(sizer.rate(|sizing| sizing.compaction_rate), rest.clone()));
+        let compacting = compaction.run_at(sizer.rate(|sizing| sizing.compaction_rate), rest.clone());
+        let (mut is_ready, stop) = (shared.is_ready.clone(), rest.clone());
+        tokio::spawn(async move {
+            // Its first step reads the whole table of bodies, which would take the disk from a node that catches up.
+            let ready = async { is_ready.wait_for(Result::is_ok).await.is_ok() };
+            stop.run_until_cancelled(tokio::time::timeout(READY_TIMEOUT, ready)).await;
+            compacting.await;
+        });
         tokio::spawn(indexer::run(store.clone(), Arc::clone(disk), rest.clone()));
         // Outlives the listeners: a mailbox may be frozen for as long as this node leads the directory.
         tokio::spawn(mover::run(Arc::clone(groups), Arc::clone(disk), metrics.moves.clone(), rest.clone()));

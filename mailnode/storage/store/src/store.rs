@@ -29,6 +29,7 @@ use crate::{
         body_table::BodyState,
         compressed::COMPRESSED,
         live::{LiveBytes, Pins, Readers},
+        live_count::LiveCount,
     },
     commands::apply,
     database::{
@@ -104,8 +105,8 @@ pub(crate) struct Group {
     pub(crate) space: Mutex<u32>,
     /// Write-locked while the index is changed, so a holder of the lock sees both in agreement.
     pub(crate) queue: RwLock<QueueIndex>,
-    /// Whether changes of its bodies are tracked in [`Inner::live`]. Set while `space` is held.
-    pub(crate) is_counted: AtomicBool,
+    /// Whether [`Inner::live`] includes its bodies. Locked after `space`.
+    pub(crate) live_count: Mutex<LiveCount>,
 }
 
 pub(crate) struct Inner {
@@ -255,9 +256,7 @@ impl Store {
             queue.apply(&effects.queue);
         }
         self.committed();
-        if group.is_counted.load(Ordering::Relaxed) {
-            self.0.live.apply(effects.bodies);
-        }
+        self.track_live(&group, effects.bodies);
         if !effects.directory.is_empty() {
             self.0.directory.apply(effects.directory);
         }
@@ -503,9 +502,9 @@ impl Store {
         let space = self.new_space();
         let key = keys::in_space(keys::ROOT, &keys::root_group(number));
         self.put(key, &space.to_be_bytes())?;
-        let is_counted = AtomicBool::new(true);
+        let live_count = Mutex::new(LiveCount::Complete);
         let group =
-            Arc::new(Group { number, space: Mutex::new(space), queue: RwLock::default(), is_counted });
+            Arc::new(Group { number, space: Mutex::new(space), queue: RwLock::default(), live_count });
         groups.insert(number, Arc::clone(&group));
         Ok(group)
     }
@@ -528,9 +527,9 @@ impl Store {
         self.committed();
         self.checkpoint()?;
         // Also keeps a concurrent count from adding the removed group.
-        if group.is_counted.swap(true, Ordering::Relaxed) {
-            let view = SnapshotView { snapshot: self.0.index.snapshot(), space: *space };
-            self.count_live(&view, false)?;
+        let count = std::mem::replace(&mut *group.live_count.lock(), LiveCount::Complete);
+        if count.is_complete() {
+            self.subtract_live(*space)?;
         }
         let space = *space;
         self.announce(vec![Change::Group { group: number }]);
@@ -605,8 +604,8 @@ impl Store {
             self.clear_space(*space)?;
         }
         for (number, space) in spaces {
-            let is_counted = AtomicBool::new(false);
-            let group = Group { number, space: Mutex::new(space), queue: RwLock::default(), is_counted };
+            let live_count = Mutex::new(LiveCount::Missing);
+            let group = Group { number, space: Mutex::new(space), queue: RwLock::default(), live_count };
             self.0.groups.write().insert(number, Arc::new(group));
             self.load_memory(number)?;
         }

@@ -68,7 +68,7 @@ async fn pass(groups: &Groups, group: GroupId, throttle: &mut Throttle) -> Resul
     let (mut next, mut result) = (Some(BodyId(0)), Ok(()));
     throttle.resume();
     while let Some(from) = next {
-        let page = blocking(groups, move |store| store.body_hashes(group.0, from)).await?;
+        let page = blocking(groups, move |store| store.unchecked_body_hashes(group.0, from)).await?;
         next = page.next;
         let unhashed = page.bodies.into_iter().filter(|body| body.2.is_none());
         let mut pending: Vec<(BodyId, u32)> = unhashed.map(|(id, len, _)| (id, len)).collect();

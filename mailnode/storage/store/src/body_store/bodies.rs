@@ -105,6 +105,10 @@ impl Segments for JournalBodies {
             .collect()
     }
 
+    fn revision(&self) -> Option<u64> {
+        Some(self.journal.revision())
+    }
+
     fn records(&self, segment: u64) -> Result<Vec<BodyRecord>, String> {
         let records = self.journal.records(segment).map_err(|error| error.to_string())?;
         records.iter().filter_map(|info| self.owner(info).transpose()).collect()

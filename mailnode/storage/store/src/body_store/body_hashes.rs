@@ -10,8 +10,12 @@ use crate::{
     body_store::{
         body_table::{self, BodyState},
         repair::Reads,
+        shared_bodies::ASSEMBLED,
     },
-    database::txn::{Txn, View},
+    database::{
+        records,
+        txn::{Txn, View},
+    },
     error::Stop,
     keys,
 };
@@ -60,24 +64,47 @@ pub struct HashPage {
     pub next: Option<BodyId>,
 }
 
+fn read_page(view: &impl View, from: BodyId) -> Result<HashPage, StoreError> {
+    let (mut page, mut examined) = (HashPage::default(), 0);
+    view.scan(&[keys::BODY], &keys::body(from), &mut |key, value| {
+        let id = keys::body_of(key).ok_or(StoreError::Damaged("a body key is invalid"))?;
+        if examined == PAGE_ENTRIES {
+            page.next = Some(id);
+            return Ok(ControlFlow::Break(()));
+        }
+        examined += 1;
+        let (state, _) = BodyState::split(value)?;
+        if state.parts.is_empty() {
+            page.bodies.push((id, state.len, state.hash));
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(page)
+}
+
 impl Store {
     /// The bodies from this id on, with their hashes.
     pub fn body_hashes(&self, group: u32, from: BodyId) -> Result<HashPage, StoreError> {
-        let (mut page, mut examined) = (HashPage::default(), 0);
-        let Some(view) = self.view(group)? else { return Ok(page) };
-        view.scan(&[keys::BODY], &keys::body(from), &mut |key, value| {
-            let id = keys::body_of(key).ok_or(StoreError::Damaged("a body key is invalid"))?;
-            if examined == PAGE_ENTRIES {
-                page.next = Some(id);
-                return Ok(ControlFlow::Break(()));
-            }
-            examined += 1;
-            let (state, _) = BodyState::split(value)?;
-            if state.parts.is_empty() {
-                page.bodies.push((id, state.len, state.hash));
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
+        self.view(group)?.map_or_else(|| Ok(HashPage::default()), |view| read_page(&view, from))
+    }
+
+    /// Like [`Store::body_hashes`], but skips the first bodies of the group if earlier calls found them all hashed,
+    /// also before a restart. A body never loses its hash, and a new one without parts has a higher id than those.
+    pub fn unchecked_body_hashes(&self, group: u32, from: BodyId) -> Result<HashPage, StoreError> {
+        let Some(view) = self.view(group)? else { return Ok(HashPage::default()) };
+        let key = [&keys::in_space(keys::ROOT, &[keys::ROOT_HASHED])[..], &group.to_be_bytes()].concat();
+        let stored = view.snapshot.get(&key)?.and_then(|value| records::decode::<(u32, u64)>(&value).ok());
+        // A snapshot or a backup that replaces the state gets another space.
+        let hashed_below = stored.filter(|(space, _)| *space == view.space).map_or(0, |(_, id)| id);
+        let mut page = read_page(&view, BodyId(from.0.max(hashed_below)))?;
+        // Assembled bodies have parts, and sort after the ids that are still to come.
+        page.next = page.next.filter(|next| next.0 < ASSEMBLED);
+        let unhashed = page.bodies.iter().find(|(_, _, hash)| hash.is_none()).map(|(id, ..)| *id);
+        let after_last = page.bodies.last().map_or(0, |(id, ..)| id.0 + 1);
+        let reached = unhashed.or(page.next).map_or(after_last, |id| id.0);
+        if from.0 <= hashed_below && reached > hashed_below {
+            self.put(key, &records::encode(&(view.space, reached)))?;
+        }
         Ok(page)
     }
 

@@ -19,7 +19,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 
 use quorumail_journal::{
@@ -29,15 +29,8 @@ use quorumail_journal::{
 
 use crate::{
     BodyId, BodyRef, Store, StoreError,
-    body_store::{
-        body_table::{self, BodyEntry},
-        compressed::Stored,
-        live::LiveChange,
-    },
-    database::{
-        index::Batch,
-        txn::{SnapshotView, View},
-    },
+    body_store::{body_table, compressed::Stored, live::LiveChange},
+    database::{index::Batch, txn::SnapshotView},
     keys,
 };
 
@@ -78,6 +71,12 @@ pub struct BodyRecord {
 pub trait Segments: Send + Sync {
     /// Sealed segments that no log needs.
     fn sealed(&self) -> Vec<Segment>;
+
+    /// A number that changes whenever the result of [`Segments::sealed`] does. Without one, every step of compaction
+    /// examines all segments.
+    fn revision(&self) -> Option<u64> {
+        None
+    }
 
     /// The records of a segment that may hold bodies.
     fn records(&self, segment: u64) -> Result<Vec<BodyRecord>, String>;
@@ -133,6 +132,17 @@ pub struct Compactor {
     /// Segments with a live body that cannot be read. They stay as they are until it has been repaired.
     damaged: BTreeSet<u64>,
     budget: Budget,
+    /// The inputs with which the last step found no segment to compact, and the space at that time.
+    idle: Option<(Inputs, Space)>,
+}
+
+/// What the choice of a segment depends on, besides pins and the compactor's own lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Inputs {
+    /// Of the segments and of the live bytes.
+    revisions: (u64, u64),
+    budget: u64,
+    is_urgent: bool,
 }
 
 /// Bytes that may be copied.
@@ -183,6 +193,7 @@ impl Compactor {
             retired: BTreeMap::new(),
             damaged: BTreeSet::new(),
             budget: Budget::new(),
+            idle: None,
         }
     }
 
@@ -199,12 +210,14 @@ impl Compactor {
         is_urgent: bool,
         pace: &mut dyn FnMut(u64) -> ControlFlow<()>,
     ) -> Result<Compacted, StoreError> {
-        self.store.count_bodies()?;
+        for group in self.store.groups() {
+            self.store.count_group(&group)?;
+        }
         self.store.forget_abandoned_received(is_urgent)?;
         self.budget.grow(appended_bytes);
         let mut done = Compacted::default();
         self.reclaim(&mut done)?;
-        if self.retired.len() >= MAX_RETIRED {
+        if self.retired.len() >= MAX_RETIRED || !self.store.is_counted() {
             return Ok(done);
         }
         if let Some(segment) = self.choose(is_urgent)
@@ -221,6 +234,11 @@ impl Compactor {
 
     /// The live and the reclaimable bytes.
     pub fn space(&self) -> Space {
+        if let Some((inputs, space)) = self.idle
+            && self.revisions() == Some(inputs.revisions)
+        {
+            return space;
+        }
         let live = &self.store.0.live;
         let dead = |segment: &Segment| match self.retired.contains_key(&segment.number) {
             true => segment.bytes,
@@ -231,11 +249,39 @@ impl Compactor {
 
     /// Retries the segments in which a body could not be read.
     pub fn forget_damage(&mut self) {
-        self.damaged.clear();
+        if !self.damaged.is_empty() {
+            self.damaged.clear();
+            self.idle = None;
+        }
     }
 
-    /// The segment with the largest dead share that the policy and the budget allow.
-    fn choose(&self, is_urgent: bool) -> Option<Segment> {
+    /// To be read before the segments and the live bytes, so that no change in between is missed.
+    fn revisions(&self) -> Option<(u64, u64)> {
+        Some((self.segments.revision()?, self.store.0.live.revision()))
+    }
+
+    /// The best candidate that is not pinned. Once there is no candidate, the segments are not examined again until the
+    /// inputs change.
+    fn choose(&mut self, is_urgent: bool) -> Option<Segment> {
+        let inputs =
+            self.revisions().map(|revisions| Inputs { revisions, budget: self.budget.saved, is_urgent });
+        if self.idle.is_some_and(|(before, _)| Some(before) == inputs) {
+            return None;
+        }
+        self.idle = None;
+        let candidates = self.candidates(is_urgent);
+        if candidates.is_empty() {
+            self.idle = inputs.map(|inputs| (inputs, self.space()));
+        }
+        candidates
+            .into_iter()
+            .filter(|(segment, _)| !self.store.0.pins.has(segment.number))
+            .max_by(|(a, a_share), (b, b_share)| a_share.total_cmp(b_share).then(b.number.cmp(&a.number)))
+            .map(|(segment, _)| segment)
+    }
+
+    /// The segments that the policy and the budget allow, with their dead shares.
+    fn candidates(&self, is_urgent: bool) -> Vec<(Segment, f64)> {
         let wanted = if is_urgent { URGENT_DEAD_SHARE } else { self.policy.dead_share };
         let live_of = |segment: &Segment| self.store.0.live.of(segment.number);
         let share = |segment: &Segment| 1.0 - live_of(segment) as f64 / segment.bytes.max(1) as f64;
@@ -247,8 +293,8 @@ impl Compactor {
                 !self.retired.contains_key(&segment.number) && !self.damaged.contains(&segment.number)
             })
             .filter(|segment| share(segment) >= wanted && affordable(segment))
-            .filter(|segment| !self.store.0.pins.has(segment.number))
-            .max_by(|a, b| share(a).total_cmp(&share(b)).then(b.number.cmp(&a.number)))
+            .map(|segment| (segment, share(&segment)))
+            .collect()
     }
 
     /// Moves the live bodies of a segment away.
@@ -285,6 +331,10 @@ impl Compactor {
             if pace(copied).is_break() {
                 return Ok(());
             }
+        }
+        // A snapshot has replaced a group's state meanwhile. One that does so later has no body in a condemned segment.
+        if !self.store.is_counted() {
+            return Ok(());
         }
         // Cross-check with the live byte count: a body that the segment's records do not list would be lost.
         let left = self.store.0.live.of(segment.number);
@@ -362,31 +412,6 @@ impl Compactor {
 }
 
 impl Store {
-    /// Counts the live bytes of the groups that have not been counted since the start.
-    fn count_bodies(&self) -> Result<(), StoreError> {
-        for group in self.groups() {
-            let view = {
-                let space = group.space.lock();
-                if group.is_counted.swap(true, Ordering::Relaxed) {
-                    continue;
-                }
-                SnapshotView { snapshot: self.0.index.snapshot(), space: *space }
-            };
-            self.count_live(&view, true)?;
-        }
-        Ok(())
-    }
-
-    /// Adds the bodies of a state to the live bytes, or subtracts them.
-    pub(crate) fn count_live(&self, view: &SnapshotView<'_>, is_added: bool) -> Result<(), StoreError> {
-        view.scan(&[keys::BODY], &[keys::BODY], &mut |_, value| {
-            if let Some(place) = BodyEntry::decode(value)?.place {
-                self.0.live.apply([LiveChange { record: place.record, is_added }]);
-            }
-            Ok(ControlFlow::Continue(()))
-        })
-    }
-
     /// The records that hold a referenced body.
     pub(crate) fn live_among(&self, records: &[BodyRecord]) -> Result<Vec<Live>, StoreError> {
         let mut by_group: BTreeMap<u32, Vec<&BodyRecord>> = BTreeMap::new();
@@ -449,9 +474,7 @@ impl Store {
         drop(view);
         self.0.index.commit(batch)?;
         self.committed();
-        if group.is_counted.load(Ordering::Relaxed) {
-            self.0.live.apply(changes);
-        }
+        self.track_live(&group, changes);
         Ok(())
     }
 }

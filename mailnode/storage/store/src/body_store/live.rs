@@ -1,10 +1,12 @@
 //! Tracks the live bytes of each journal segment, and the readers that keep segments from being recycled.
 //!
 //! Live bytes are kept in memory by segment, and updated with every batch. At start they are unknown: each group is
-//! counted once in the background, and its changes are tracked from the snapshot of that count on. Counts are signed,
-//! so that changes and the count may be applied in any order.
+//! counted once in the background (`live_count.rs`). Counts are signed, so that they may be applied in any order.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::atomic::{AtomicU64, Ordering::SeqCst},
+};
 
 use parking_lot::{Mutex, RwLock};
 use quorumail_journal::Position;
@@ -14,7 +16,10 @@ pub const RECORD_OVERHEAD: u64 = 32;
 
 /// Bytes of records that hold a referenced body, by segment.
 #[derive(Default)]
-pub(crate) struct LiveBytes(Mutex<HashMap<u64, i64>>);
+pub(crate) struct LiveBytes {
+    segments: Mutex<HashMap<u64, i64>>,
+    revision: AtomicU64,
+}
 
 /// A record gained or lost its referenced body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,26 +30,42 @@ pub(crate) struct LiveChange {
 
 impl LiveBytes {
     pub(crate) fn apply(&self, changes: impl IntoIterator<Item = LiveChange>) {
-        let mut segments = self.0.lock();
-        for LiveChange { record, is_added } in changes {
+        self.add(changes.into_iter().map(|LiveChange { record, is_added }| {
             let bytes = i64::from(record.len) + RECORD_OVERHEAD as i64;
-            let live = segments.entry(record.segment).or_default();
-            *live += if is_added { bytes } else { -bytes };
+            (record.segment, if is_added { bytes } else { -bytes })
+        }));
+    }
+
+    /// Adds all of another count in one step.
+    pub(crate) fn merge(&self, other: Self) {
+        self.add(other.segments.into_inner());
+    }
+
+    fn add(&self, amounts: impl IntoIterator<Item = (u64, i64)>) {
+        let mut segments = self.segments.lock();
+        for (segment, bytes) in amounts {
+            self.revision.fetch_add(1, SeqCst);
+            let live = segments.entry(segment).or_default();
+            *live += bytes;
             if *live == 0 {
-                segments.remove(&record.segment);
+                segments.remove(&segment);
             }
         }
     }
 
-    /// The live bytes of one segment. The value is arbitrary while a count is in progress, so it is used only to choose
-    /// segments.
+    /// Rises with every change. Bytes that are read after it include all changes up to it.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision.load(SeqCst)
+    }
+
+    /// The live bytes of one segment, in the groups that have been counted.
     pub(crate) fn of(&self, segment: u64) -> u64 {
-        u64::try_from(self.0.lock().get(&segment).copied().unwrap_or(0)).unwrap_or(0)
+        u64::try_from(self.segments.lock().get(&segment).copied().unwrap_or(0)).unwrap_or(0)
     }
 
     /// The live bytes of all segments.
     pub(crate) fn total(&self) -> u64 {
-        u64::try_from(self.0.lock().values().sum::<i64>()).unwrap_or(0)
+        u64::try_from(self.segments.lock().values().sum::<i64>()).unwrap_or(0)
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod chunks;
 pub(crate) mod compaction;
 pub(crate) mod compressed;
 pub(crate) mod live;
+pub(crate) mod live_count;
 pub(crate) mod received;
 pub(crate) mod repair;
 pub(crate) mod scrub;

@@ -123,9 +123,7 @@ impl Store {
         let (batch, effects) = txn.into_batch();
         self.0.index.commit(batch)?;
         self.committed();
-        if held.is_counted.load(Relaxed) {
-            self.0.live.apply(effects.bodies);
-        }
+        self.track_live(&held, effects.bodies);
         Ok(())
     }
 }

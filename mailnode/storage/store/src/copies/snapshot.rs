@@ -24,6 +24,7 @@ use crate::{
         body_hashes,
         body_table::{BodyEntry, BodyState},
         compressed::Stored,
+        live_count::LiveCount,
     },
     copies::{claims::Claims, offers::Offers},
     database::{
@@ -155,15 +156,15 @@ impl Store {
             inner.directory.replace(directory);
         }
         let old = std::mem::replace(&mut *space, fresh);
-        let live = group.is_counted.load(Ordering::Relaxed).then(|| inner.index.snapshot());
+        let count = std::mem::replace(&mut *group.live_count.lock(), LiveCount::Missing);
         taken();
         inner.remote.replaced.fetch_add(1, Ordering::Relaxed);
         self.committed();
         self.checkpoint()?;
         drop(space);
-        if let Some(snapshot) = live {
-            self.count_live(&SnapshotView { snapshot, space: fresh }, true)?;
-            self.count_live(&SnapshotView { snapshot: inner.index.snapshot(), space: old }, false)?;
+        if count.is_complete() {
+            self.subtract_live(old)?;
+            self.count_group(&group)?;
         }
         self.announce(vec![Change::Group { group: number }]);
         self.clear_space(old)

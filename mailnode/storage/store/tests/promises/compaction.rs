@@ -5,7 +5,7 @@ use std::{
     ops::ControlFlow,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     thread,
     time::Duration,
@@ -206,6 +206,62 @@ fn a_segment_goes_by_its_share_of_dead_bytes_or_when_the_disk_is_nearly_full() {
     let done = compactor.step(0, true, &mut go_on).unwrap();
     assert_eq!((done.moved_bodies, done.reclaimed_segments), (3, 1));
     assert_eq!(compactor.step(0, true, &mut go_on).unwrap(), Compacted::default(), "not over and over");
+}
+
+/// Segments with a revision, which count how often they are listed.
+struct RevisedSegments {
+    bodies: Arc<MemoryBodies>,
+    revision: AtomicU64,
+    listings: AtomicU64,
+}
+
+impl Segments for RevisedSegments {
+    fn sealed(&self) -> Vec<Segment> {
+        self.listings.fetch_add(1, Ordering::Relaxed);
+        self.bodies.sealed()
+    }
+
+    fn revision(&self) -> Option<u64> {
+        Some(self.revision.load(Ordering::Relaxed))
+    }
+
+    fn records(&self, segment: u64) -> Result<Vec<BodyRecord>, String> {
+        Segments::records(&*self.bodies, segment)
+    }
+
+    fn recycle(&self, segment: u64) -> Result<(), String> {
+        self.revision.fetch_add(1, Ordering::Relaxed);
+        self.bodies.recycle(segment)
+    }
+}
+
+#[test]
+fn idle_compaction_lists_no_segments_until_they_or_their_bodies_change() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::open(&dir.path().join("index"));
+    for n in 0..20u8 {
+        node.append("INBOX", &[n; 1000]);
+    }
+    node.bodies.set_floor(2);
+    let (revision, listings) = (AtomicU64::new(0), AtomicU64::new(0));
+    let segments = Arc::new(RevisedSegments { bodies: Arc::clone(&node.bodies), revision, listings });
+    let policy = CompactionPolicy::default();
+    let mut compactor =
+        Compactor::new(node.store.clone(), Arc::clone(&segments) as Arc<dyn Segments>, policy);
+    assert_eq!(compact_all(&mut compactor), Compacted::default());
+    let (space, listings) = (compactor.space(), segments.listings.load(Ordering::Relaxed));
+
+    compactor.forget_damage();
+    assert_eq!((compact_all(&mut compactor), compactor.space()), (Compacted::default(), space));
+    assert_eq!(segments.listings.load(Ordering::Relaxed), listings);
+
+    node.run(Op::PurgeMailbox(MAILBOX)).unwrap();
+    assert_eq!(compactor.space().live_bytes, 0);
+    assert_eq!(compact_all(&mut compactor).reclaimed_segments, 1);
+
+    node.bodies.set_floor(4);
+    segments.revision.fetch_add(1, Ordering::Relaxed);
+    assert_eq!(compact_all(&mut compactor).reclaimed_segments, 2);
 }
 
 #[derive(Debug, Clone)]

@@ -170,6 +170,40 @@ fn stored_mail_gets_its_hash_once() {
 }
 
 #[test]
+fn hashed_bodies_are_examined_once_also_across_a_restart_and_unhashed_ones_are_never_skipped() {
+    let unchecked = |node: &Node, from: u64| -> Vec<u64> {
+        let page = node.store.unchecked_body_hashes(GROUP, BodyId(from)).unwrap();
+        page.bodies.iter().map(|(id, ..)| id.0).collect()
+    };
+    let hash = |node: &mut Node, id: u64| {
+        let bodies = vec![HashedBody { id: BodyId(id), hash: hash_body(b"old mail") }];
+        step(node, HistoryStep::HashBodies { bodies });
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::open(dir.path());
+    for _ in 0..3 {
+        node.append("INBOX", b"old mail");
+    }
+    let unhashed = in_memory();
+    transfer(&node.store, &unhashed.store, GROUP);
+    hash(&mut node, 1);
+    hash(&mut node, 3);
+
+    assert_eq!(unchecked(&node, 3), [3]);
+    assert_eq!(unchecked(&node, 0), [1, 2, 3]);
+    hash(&mut node, 2);
+    assert_eq!(unchecked(&node, 0), [2, 3]);
+    node.store.checkpoint().unwrap();
+    let bodies = node.bodies.clone();
+    drop(node);
+    let node = Node::open_with(dir.path(), bodies);
+    assert!(unchecked(&node, 0).is_empty());
+
+    transfer(&unhashed.store, &node.store, GROUP);
+    assert_eq!(unchecked(&node, 0), [1, 2, 3]);
+}
+
+#[test]
 fn a_reserved_id_goes_to_its_address_unless_it_was_given_out() {
     let mut node = in_memory();
     let mut apply = |operation: Operation| {
