@@ -52,6 +52,8 @@ const FORWARDED_AT_ONCE: usize = 4096;
 const MAX_SESSIONS: usize = 4096;
 /// The longest timeout that a peer may set on a forwarded request.
 const MAX_FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a request for a body waits until this replica has applied the body's entry.
+const BODY_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The peer service of a node.
 pub struct PeerService(pub(crate) Arc<Components>);
@@ -257,8 +259,10 @@ impl Peer for PeerService {
 
     async fn fetch_body(&self, request: Request<BodyRequest>) -> Result<Response<BodyReply>, Status> {
         let BodyRequest { group, index } = request.into_inner();
-        let group = self.group(group)?.id;
-        let body = self.body_here(group, index).await.map_err(Status::data_loss)?;
+        let group = self.group(group)?;
+        // A leader applies an entry, and may fail to read its body, before its followers hear of the commit.
+        let _ = tokio::time::timeout(BODY_APPLY_TIMEOUT, group.wait_applied(index)).await;
+        let body = self.body_here(group.id, index).await.map_err(Status::data_loss)?;
         Ok(Response::new(BodyReply { body }))
     }
 }
