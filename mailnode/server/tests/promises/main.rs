@@ -7,6 +7,7 @@ mod bad_index;
 mod bad_input;
 mod cluster;
 mod corruption;
+mod delivery_cost;
 mod demotion;
 #[cfg(target_os = "linux")] // Fills /dev/shm.
 mod disk;
@@ -26,6 +27,7 @@ mod move_requests;
 mod moves;
 mod node_recovery;
 mod passwords;
+mod pipelining;
 mod public_paths;
 mod rebuild;
 mod reports;

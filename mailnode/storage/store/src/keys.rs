@@ -20,6 +20,8 @@ pub(crate) const ROOT_SEGMENT: u8 = 4;
 pub(crate) const ROOT_SEGMENT_PAGE: u8 = 5;
 /// First tag of keys in [`ROOT`] that locate a body of an unfinished snapshot, by group and id (`received.rs`).
 pub(crate) const ROOT_RECEIVED: u8 = 9;
+/// First tag of keys in [`ROOT`] that hold, by group, a space and the id below which all its bodies have a hash.
+pub(crate) const ROOT_HASHED: u8 = 10;
 
 pub(crate) const POSITION: u8 = 1;
 /// Slot of the ring of remembered commands: index, id and, from level 3 on, the mailbox if the command has one.
@@ -310,6 +312,15 @@ pub(crate) fn in_space(space: u32, key: &[u8]) -> Vec<u8> {
     out.extend_from_slice(&space.to_be_bytes());
     out.extend_from_slice(key);
     out
+}
+
+/// Calls `read` with what [`in_space`] returns, without an allocation for a key of the usual length.
+pub(crate) fn with_space<T>(space: u32, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> T {
+    let mut buffer = [0_u8; 64];
+    let Some(whole) = buffer.get_mut(..4 + key.len()) else { return read(&in_space(space, key)) };
+    whole[..4].copy_from_slice(&space.to_be_bytes());
+    whole[4..].copy_from_slice(key);
+    read(whole)
 }
 
 /// The first key after all that start with `prefix`.

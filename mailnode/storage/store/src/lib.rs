@@ -48,9 +48,11 @@ pub use commands::apply::REMEMBERED_COMMANDS;
 pub use commands::preconditions::folders_hash;
 pub use copies::backup::{BackupReader, PairKind, StateLoader, StatePair, StoredBody};
 pub use copies::backup_moves::MovePair;
+pub use copies::backup_selection::StateSelection;
 pub use copies::claims::BodyClaimer;
 pub use copies::export::{Export, ExportVisit, ExportedBody, ExportedMessage};
 pub use copies::snapshot::{SNAPSHOT_FORMAT, SnapshotReader, SnapshotWriter};
+pub use database::counts::IndexOperations;
 #[cfg(feature = "simulation")]
 pub use database::memory::MemoryIndex;
 pub use database::recovery::DEFAULT_INDEX_CACHE;

@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use fjall::{Database, Keyspace, PersistMode, Readable, UserKey, UserValue};
+use fjall::{AbstractTree as _, Database, Keyspace, PersistMode, Readable, UserKey, UserValue};
 use parking_lot::{Mutex, RwLock};
 
 #[cfg(feature = "simulation")]
@@ -19,8 +19,10 @@ use crate::database::memory::{self, MemoryIndex};
 use crate::{
     StoreError,
     database::{
+        counts::Counts,
         faults::Faults,
         index_cache::{self, Column, IndexCache},
+        range_stamps::RangeStamps,
         recovery,
         write_back::WriteBack,
     },
@@ -54,6 +56,7 @@ struct Disk {
     /// is still being inserted.
     latest: RwLock<(fjall::Snapshot, u64)>,
     cache: Arc<IndexCache>,
+    ranges: RangeStamps,
     faults: Arc<Faults>,
     write_back: WriteBack,
 }
@@ -110,6 +113,7 @@ impl Index {
             committing,
             latest,
             cache,
+            ranges: RangeStamps::default(),
             faults,
             write_back,
         })))
@@ -130,9 +134,29 @@ impl Index {
         }
     }
 
+    /// `None` for an index in memory.
+    pub(crate) fn range_stamps(&self) -> Option<&RangeStamps> {
+        match &self.0 {
+            Form::Disk(disk) => Some(&disk.ranges),
+            #[cfg(feature = "simulation")]
+            Form::Memory(_) => None,
+        }
+    }
+
+    /// `None` for an index in memory.
+    pub(crate) fn counts(&self) -> Option<&Counts> {
+        match &self.0 {
+            Form::Disk(disk) => Some(&disk.cache.counts),
+            #[cfg(feature = "simulation")]
+            Form::Memory(_) => None,
+        }
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match &self.0 {
-            Form::Disk(disk) => disk.faults.read(disk.cache.record(key, || disk.keyspace.get(key))),
+            Form::Disk(disk) => {
+                disk.faults.read(disk.cache.record(key, disk.cache.written(), || disk.keyspace.get(key)))
+            }
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Ok(memory.get(key)),
         }
@@ -141,6 +165,7 @@ impl Index {
     pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
         match &self.0 {
             Form::Disk(disk) => {
+                disk.cache.counts.read();
                 Iter(IterForm::Disk(disk.latest().0.range(&disk.keyspace, range), Arc::clone(&disk.faults)))
             }
             #[cfg(feature = "simulation")]
@@ -181,27 +206,33 @@ impl Index {
 
 impl Disk {
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        self.cache.counts.wrote(batch.0.len());
         let mut writes = self.database.batch();
-        let (mut stamps, mut records) = (Vec::new(), Vec::new());
-        for (key, value) in batch.0 {
-            stamps.extend(self.cache.stamp_of(&key));
-            match &value {
+        let mut stamps = Vec::new();
+        for (key, value) in &batch.0 {
+            stamps.extend(self.cache.stamp_of(key));
+            match value {
                 Some(value) => writes.insert(&self.keyspace, key.as_slice(), value.clone()),
                 None => writes.remove(&self.keyspace, key.as_slice()),
-            }
-            if index_cache::is_cached_record(&key) {
-                records.push((key, value));
             }
         }
         let number = {
             let _turn = self.committing.lock();
+            self.ranges.stamp(self.cache.written() + 1, batch.0.iter().map(|(key, _)| key.as_slice()));
             let number = self.cache.write(&stamps, || writes.commit())?;
             let latest = self.database.snapshot();
             *self.latest.write() = (latest, number);
             number
         };
-        for (key, value) in records {
-            self.cache.keep_record(key, value.as_deref(), number);
+        // Snapshots read the cache already, so it gets only the last of several values for one key.
+        let mut records = batch.0;
+        records.retain(|(key, _)| index_cache::is_cached_record(key));
+        records.sort_by(|a, b| a.0.cmp(&b.0));
+        let mut records = records.into_iter().peekable();
+        while let Some((key, value)) = records.next() {
+            if records.peek().is_none_or(|next| next.0 != key) {
+                self.cache.keep_record(key, value.as_deref(), number);
+            }
         }
         self.write_back.committed();
         Ok(())
@@ -218,7 +249,21 @@ impl Disk {
         self.database.persist(PersistMode::SyncAll)?;
         recovery::write_checkpoint(&self.dir, next)?;
         *number = next;
+        self.release_old_versions();
         Ok(())
+    }
+
+    /// Frees the memtables that have been written out, unless a snapshot still reads them.
+    ///
+    /// fjall does the same only when it rotates, flushes or compacts (`Keyspace::inner_rotate_memtable`). A flush is
+    /// too early to free its own memtable, which would therefore stay in memory until the next one is full.
+    fn release_old_versions(&self) {
+        let watermark = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+        let released =
+            self.keyspace.tree.get_version_history_lock().maintenance(self.keyspace.path(), watermark);
+        if let Err(error) = released {
+            tracing::warn!(%error, "failed to release old versions of the index; will retry");
+        }
     }
 }
 
@@ -245,6 +290,15 @@ impl Snapshot<'_> {
         }
     }
 
+    /// The number of the last batch that it contains; `None` for an index in memory.
+    pub(crate) fn last_batch(&self) -> Option<u64> {
+        match &self.0 {
+            SnapshotForm::Disk(_, (_, seen), _, _) => Some(*seen),
+            #[cfg(feature = "simulation")]
+            SnapshotForm::Memory(_) => None,
+        }
+    }
+
     pub(crate) fn into_owned(self) -> Snapshot<'static> {
         Snapshot(match self.0 {
             SnapshotForm::Disk(keyspace, snapshot, cache, faults) => {
@@ -257,8 +311,8 @@ impl Snapshot<'_> {
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match &self.0 {
-            SnapshotForm::Disk(keyspace, (snapshot, _), _, faults) => {
-                faults.read(snapshot.get(&**keyspace, key))
+            SnapshotForm::Disk(keyspace, (snapshot, seen), cache, faults) => {
+                faults.read(cache.record(key, *seen, || snapshot.get(&**keyspace, key)))
             }
             #[cfg(feature = "simulation")]
             SnapshotForm::Memory(snapshot) => Ok(snapshot.get(key)),
@@ -267,7 +321,8 @@ impl Snapshot<'_> {
 
     pub(crate) fn range(&self, range: Range<Vec<u8>>) -> Iter {
         match &self.0 {
-            SnapshotForm::Disk(keyspace, (snapshot, _), _, faults) => {
+            SnapshotForm::Disk(keyspace, (snapshot, _), cache, faults) => {
+                cache.counts.read();
                 Iter(IterForm::Disk(snapshot.range(&**keyspace, range), Arc::clone(faults)))
             }
             #[cfg(feature = "simulation")]
@@ -311,6 +366,95 @@ mod tests {
     const KEYS: u8 = 50;
     const BATCHES: u64 = 800;
     const VALUE_BYTES: usize = 8 << 10;
+
+    #[test]
+    fn a_snapshot_gets_a_cached_record_only_as_it_was_then() {
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
+        let key = keys::in_space(1, &[keys::HEAD, 7]);
+        let mut snapshots = vec![(index.snapshot(), None)];
+        for value in [Some(Value::from("one")), Some(Value::from("two")), None, Some(Value::from("three"))] {
+            index.commit(Batch(vec![(key.clone(), value.clone())])).unwrap();
+            snapshots.push((index.snapshot(), value.clone()));
+            for (snapshot, expected) in &snapshots {
+                assert_eq!(snapshot.get(&key).unwrap(), *expected);
+                assert_eq!(index.get(&key).unwrap(), value);
+            }
+        }
+    }
+
+    #[test]
+    fn no_snapshot_sees_a_value_that_its_own_batch_has_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
+        let key = |number: u8| keys::in_space(1, &[keys::HEAD, number]);
+        let replaced = Some(Value::from("replaced"));
+        thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                // The second length is too large for the cache.
+                for len in [1, 1000].into_iter().cycle().take(200) {
+                    let last = Some(Value::from(vec![0_u8; len]));
+                    let mut writes: Vec<_> =
+                        (0..KEYS).map(|number| (key(number), replaced.clone())).collect();
+                    writes.push((key(0), last.clone()));
+                    index.commit(Batch(writes)).unwrap();
+                    assert_eq!(index.snapshot().get(&key(0)).unwrap(), last);
+                }
+            });
+            while !writer.is_finished() {
+                assert_ne!(index.snapshot().get(&key(0)).unwrap(), replaced);
+            }
+        });
+    }
+
+    #[test]
+    fn a_value_that_was_replaced_while_it_was_read_is_not_cached() {
+        let cache = IndexCache::new(1 << 20);
+        let key = keys::in_space(1, &[keys::HEAD, 7]);
+        let stamps = [cache.stamp_of(&key).unwrap()];
+        let overtaken = cache.record(&key, 0, || {
+            cache.write(&stamps, || Ok(())).unwrap();
+            Ok(Some(Value::from("new")))
+        });
+        assert_eq!(overtaken.unwrap(), Some(Value::from("new")));
+
+        // What a snapshot has loaded just before that batch.
+        stamps[0].store(0, Ordering::SeqCst);
+
+        assert_eq!(cache.record(&key, 0, || Ok(None)).unwrap(), None);
+    }
+
+    #[test]
+    fn a_checkpoint_frees_a_flushed_memtable_once_no_snapshot_reads_it() {
+        const BYTES: usize = 1 << 20;
+        let dir = tempfile::tempdir().unwrap();
+        let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
+        let keyspace = match &index.0 {
+            Form::Disk(disk) => &disk.keyspace,
+            #[cfg(feature = "simulation")]
+            Form::Memory(_) => unreachable!("the index is on disk"),
+        };
+        let put = |value: Vec<u8>| {
+            let mut batch = Batch::default();
+            batch.put(vec![1], value);
+            index.commit(batch).unwrap();
+        };
+        let memtable_bytes_after_use = || {
+            (0..3).for_each(|byte| put(vec![byte]));
+            // fjall advances its watermark whenever this many snapshots have been closed.
+            (0..10_000).for_each(|_| drop(index.snapshot()));
+            index.checkpoint().unwrap();
+            keyspace.tree.get_version_history_lock().memtable_size_sum()
+        };
+        put(vec![7; BYTES]);
+        let snapshot = index.snapshot();
+        keyspace.rotate_memtable_and_wait().unwrap();
+
+        assert!(memtable_bytes_after_use() >= BYTES as u64);
+        assert_eq!(snapshot.get(&[1]).unwrap().unwrap().len(), BYTES);
+        drop(snapshot);
+        assert!(memtable_bytes_after_use() < BYTES as u64);
+    }
 
     #[test]
     fn who_reads_while_batches_are_committed_and_tables_are_written_sees_whole_batches() {
