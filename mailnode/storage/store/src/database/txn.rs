@@ -103,7 +103,7 @@ impl SnapshotView<'_> {
             let local = in_space(self.space, &[tag]);
             let next = after(&local);
             if start < local {
-                ranges.push(self.snapshot.range(start..local));
+                ranges.push(self.snapshot.range(start.clone()..local));
             }
             start = start.max(next);
         }
