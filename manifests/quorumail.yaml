@@ -55,7 +55,7 @@ kind: CustomResourceDefinition
 metadata:
   annotations:
     helm.sh/resource-policy: keep
-    quorumail.io/definition-hash: 176e9ad4c7e933ac
+    quorumail.io/definition-hash: b8c5a6dcdabcf0ad
   name: backuppolicies.quorumail.io
 spec:
   group: quorumail.io
@@ -1093,6 +1093,12 @@ spec:
                       it waits or runs.
                     format: date-time
                     type: string
+                  progress:
+                    description: How far a long verification has come, for each copy
+                      that it reads. The next one continues there.
+                    items:
+                      type: string
+                    type: array
                 type: object
             type: object
         required:

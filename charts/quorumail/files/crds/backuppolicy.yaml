@@ -943,6 +943,11 @@ spec:
                     description: When the next verification is due. In the past while it waits or runs.
                     format: date-time
                     type: string
+                  progress:
+                    description: How far a long verification has come, for each copy that it reads. The next one continues there.
+                    items:
+                      type: string
+                    type: array
                 type: object
             type: object
         required:
