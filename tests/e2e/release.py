@@ -38,6 +38,9 @@ class Release:
     def programs(self) -> Path:
         """Returns the directory with the release's `mailnode` and `quorumail`. The first call builds them."""
         directory = CACHE / self.commit
+        # The lock may be held for minutes by the build of another release.
+        if self.is_built():
+            return directory
         directory.mkdir(parents=True, exist_ok=True)
         with open(CACHE / "build.lock", "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
