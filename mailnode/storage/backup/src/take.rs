@@ -212,7 +212,11 @@ async fn take<P: Fn(Progress) + Send + Sync + 'static>(
         let (id, bytes) = match upload {
             Upload::Pack(id, bytes) => (id, bytes),
             Upload::Checkpoint(plain) => {
-                repository.write_record(&checkpoint, Kind::Checkpoint, plain).await?;
+                // It only saves the next attempt some work.
+                if let Err(error) = repository.write_record(&checkpoint, Kind::Checkpoint, plain).await {
+                    let group = source.group;
+                    tracing::warn!(group, %error, "failed to write a checkpoint; the backup continues");
+                }
                 continue;
             }
         };

@@ -9,7 +9,10 @@ use std::{
 use quorumail_backup::*;
 use quorumail_store::{HISTORY_LEVEL, Uid};
 
-use crate::world::*;
+use crate::{
+    s3::{Fate, Network, Program, Server, config},
+    world::*,
+};
 
 /// Enough mail for a checkpoint.
 fn large_node() -> Node {
@@ -48,6 +51,26 @@ async fn the_next_attempt_reads_only_new_mail_however_old_the_packs_are() {
     age(&place, "checkpoints");
     prune(&repository, PRUNE_GRACE).await;
     assert!(place.objects("checkpoints").is_empty());
+    assert_loads(&repository, &manifest, &Snapshot::of(&node.store)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_succeeds_although_its_checkpoint_cannot_be_written() {
+    let (server, node) = (Server::start(Program::Volume, false).await, large_node());
+    let proxy = Network::inspecting(server.address, |_, head| {
+        if head.starts_with("put ") && head.contains("/checkpoints/") {
+            Fate::Replies("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>")
+        } else {
+            Fate::Passes
+        }
+    })
+    .await;
+    let behind = S3 { endpoint: format!("http://{}", proxy.address), ..server.s3() };
+    let repository = Repository::create_or_open(config(behind)).await.unwrap();
+
+    let manifest = node.back_up(&repository, None).await;
+
+    assert!(proxy.failed.load(Ordering::Relaxed) > 0, "no checkpoint was refused");
     assert_loads(&repository, &manifest, &Snapshot::of(&node.store)).await;
 }
 
