@@ -9,7 +9,7 @@ from console import documents, eventually, mailbox, manifest, passwords
 from dav import at, event, people
 from repository import Directory
 from test_invitations import answer, answers, subjects
-from test_rename import addresses, apply, renamed
+from test_rename import addresses, apply, renamed, run
 from test_scheduling import located, when
 
 DOMAIN = "seams.example"
@@ -152,11 +152,13 @@ def test_an_answer_reaches_an_organizer_who_has_released_their_address(dev, user
 
 
 @pytest.mark.long
-def test_an_invitation_that_a_sending_limit_holds_is_shown_as_not_reached(dev):
+def test_an_invitation_that_a_sending_limit_holds_is_shown_as_not_reached_until_its_delivery(dev):
     apply(dev, "limit.yaml", mailbox(address := f"limited@{DOMAIN}", sendingLimits={"recipientsPerHour": 1}))
     organizer = dav.connect(dev, address)
     invite(organizer, "crowd", ANN, BEN, day=7)
     eventually(lambda: set(not_reached(organizer, "crowd")) == {ANN, BEN} and subjects(organizer, "Not sent yet"))
+    run(dev, "queue", "release", "--sender", address)
+    eventually(lambda: not not_reached(organizer, "crowd"))
 
 
 @pytest.mark.long

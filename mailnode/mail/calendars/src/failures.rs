@@ -27,9 +27,16 @@ const MAX_FAILURES: usize = 100;
 pub(crate) const INVALID_ADDRESS: &str = "3.7";
 pub(crate) const UNDELIVERABLE: &str = "5.1";
 pub(crate) const REFUSED: &str = "5.3";
+/// Starts the reason of a delay, which has the status of a permanent failure. Stored events depend on these words.
+const DELAY_PREFIX: &str = "the message was delayed: ";
 
 /// An address, its `SCHEDULE-STATUS`, and the reason.
 pub(crate) type Failure = (String, &'static str, String);
+
+/// The failure of a recipient for whom a message waits in the queue. [`end_delay`] retracts it.
+pub(crate) fn delay(address: String, reason: &str) -> Failure {
+    (address, UNDELIVERABLE, format!("{DELAY_PREFIX}{reason}"))
+}
 
 /// The value of [`MEETING_FIELD`].
 pub(crate) fn meeting_field(uid: &str) -> Option<String> {
@@ -90,6 +97,28 @@ pub async fn bounced(account: &Account, message: bytes::Bytes) -> Result<(), Err
     record(account, &uid, failures).await
 }
 
+/// Records that a message from the user no longer waits for these recipients, if it is about a meeting of theirs.
+pub async fn end_delay(
+    sender: &Account,
+    message: bytes::Bytes,
+    recipients: Vec<String>,
+) -> Result<(), Error> {
+    let Some(message) = blocking(move || Ok(incoming::extract(&message))).await? else { return Ok(()) };
+    let uid = message.uid();
+    edit(sender, &uid, move |event, people| retract_delays(event, &message, &recipients, people)).await
+}
+
+/// If the meeting has changed since `message`, the delay is that of a later message, and stays.
+fn retract_delays(event: &mut Component, message: &Component, recipients: &[String], people: People<'_>) {
+    if !itip::is_current(event, message) {
+        return;
+    }
+    let is_delay = |status: &str, reason: &str| status == UNDELIVERABLE && reason.starts_with(DELAY_PREFIX);
+    for address in recipients {
+        itip::retract_failure(event, &people.0(address), is_delay, people);
+    }
+}
+
 /// Prepares an item of a backup. If it is a meeting that has been cancelled since, its answers no longer hold: its room
 /// may be taken, for example.
 pub(crate) async fn check_restored(calendar: &Collection, content: &mut String) -> Result<(), Error> {
@@ -127,11 +156,23 @@ pub(crate) async fn record(organizer: &Account, uid: &str, failures: Vec<Failure
     if failures.is_empty() {
         return Ok(());
     }
+    edit(organizer, uid, move |event, people| {
+        for (address, status, reason) in &failures {
+            itip::record_failure(event, &people.0(address), (*status, reason.as_str()), people);
+        }
+    })
+    .await
+}
+
+/// Changes the user's copy of a meeting that they organize, if there is one.
+async fn edit(
+    organizer: &Account,
+    uid: &str,
+    change: impl Fn(&mut Component, People<'_>) + Send + Sync + 'static,
+) -> Result<(), Error> {
     let mark = move |stored: Option<&Component>, person: &str, people: People<'_>| {
         let mut event = stored.filter(|stored| people.organizer(stored).as_deref() == Some(person))?.clone();
-        for (address, status, reason) in &failures {
-            itip::record_failure(&mut event, &people.0(address), (*status, reason.as_str()), people);
-        }
+        change(&mut event, people);
         Some(event)
     };
     let mark: incoming::Apply = Arc::new(mark);
@@ -148,6 +189,41 @@ pub(crate) async fn record(organizer: &Account, uid: &str, failures: Vec<Failure
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::samples::{PEOPLE, meeting};
+
+    /// The organizer's copy in which an invitation to `a@x` has this failure, and that invitation.
+    fn failed((address, status, reason): Failure) -> (Component, Component) {
+        let mut event = meeting("ORGANIZER:mailto:o@x");
+        let mut messages = itip::invitations(None, Some(&mut event), "o@x", PEOPLE, 0).unwrap();
+        itip::record_failure(&mut event, &address, (status, reason.as_str()), PEOPLE);
+        (event, messages.remove(0).calendar)
+    }
+
+    fn status(event: &Component) -> &str {
+        let attendee = PEOPLE.attendee(event.entries().next().unwrap(), "a@x").unwrap();
+        attendee.parameter("SCHEDULE-STATUS").unwrap()
+    }
+
+    #[test]
+    fn a_delay_ends_with_the_delivery_to_that_attendee() {
+        let (mut event, invitation) = failed(delay("a@x".to_owned(), "over the limit"));
+        retract_delays(&mut event, &invitation, &["b@x".to_owned()], PEOPLE);
+        assert_eq!(status(&event), UNDELIVERABLE);
+        retract_delays(&mut event, &invitation, &["a@x".to_owned()], PEOPLE);
+        assert_eq!(status(&event), "1.1");
+        assert!(!event.to_string().contains("X-QUORUMAIL-REASON"));
+    }
+
+    #[test]
+    fn a_late_delivery_retracts_neither_a_bounce_nor_the_delay_of_a_later_change() {
+        let bounced = failed(("a@x".to_owned(), UNDELIVERABLE, "5.2.2".to_owned()));
+        let mut changed = failed(delay("a@x".to_owned(), "over the limit"));
+        changed.0.entries_mut().for_each(|entry| entry.set_text("SUMMARY", "new"));
+        for (mut event, invitation) in [bounced, changed] {
+            retract_delays(&mut event, &invitation, &["a@x".to_owned()], PEOPLE);
+            assert_eq!(status(&event), UNDELIVERABLE);
+        }
+    }
 
     #[test]
     fn a_bounce_names_its_meeting_and_the_recipients_that_failed_but_not_those_that_are_delayed() {

@@ -239,9 +239,7 @@ impl Pending {
 
     /// Like [`Pending::refused`], for recipients that stay in the queue, each with the reason.
     pub async fn delayed(&self, mail: &Mail, waiting: &[(Address, String)]) -> Result<(), Error> {
-        let failure = |(to, reason): &(Address, String)| {
-            (to.to_string(), failures::UNDELIVERABLE, format!("the message was delayed: {reason}"))
-        };
+        let failure = |(to, reason): &(Address, String)| failures::delay(to.to_string(), reason);
         self.record(mail, waiting.iter().map(failure).collect()).await
     }
 

@@ -1,5 +1,6 @@
 //! The queue and the mailboxes as delivery sees them.
 
+mod delays;
 mod holds;
 mod list_delivery;
 mod outbox;
@@ -551,6 +552,14 @@ impl Queue for DeliveryQueue {
                 if let Some(reason) = crate::recall::hold_reason(&self.groups.directory(), &entry, &body) {
                     self.hold(partition, &mut entry, &[QueueClass::Remote], reason).await?;
                 }
+                // From here on, a bounce reports a remote failure, as for a message that has never waited.
+                let resumed: Vec<String> = entry
+                    .recipients
+                    .iter()
+                    .filter(|to| to.class == QueueClass::Remote && delays::has_waited(&entry, to))
+                    .map(|to| to.address.to_string())
+                    .collect();
+                self.end_delay(&entry, &body, resumed).await;
                 let top = self.lists.personal(&entry, &body).await;
                 let body = if top.is_empty() { body } else { headers::prepend(&top, &body) };
                 Ok(Some((entry, body)))
@@ -585,6 +594,10 @@ impl Queue for DeliveryQueue {
         match self.deliver_to_recipient(entry, recipient, body.clone(), command).await {
             Err(failure @ (LocalFailure::NoSuchUser | LocalFailure::Refused(_))) => {
                 self.undeliverable(entry, recipient, &body, failure).await
+            }
+            Ok(()) if delays::has_waited(entry, recipient) => {
+                self.end_delay(entry, &body, vec![recipient.address.to_string()]).await;
+                Ok(())
             }
             outcome => outcome,
         }

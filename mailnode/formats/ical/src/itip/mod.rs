@@ -10,7 +10,7 @@ mod receive;
 pub use self::{
     attendee::{answer, replies, serve_replies},
     from_mail::{Merged, is_from_mail, is_from_thunderbird, merge_answers},
-    organizer::{copy_attendees, hand_over, invitations, is_news, is_rescheduled, keep_answers},
+    organizer::{copy_attendees, hand_over, invitations, is_current, is_news, is_rescheduled, keep_answers},
     proposal::{Proposal, apply_proposal, decline_proposal, proposals, propose},
     receive::{apply_from_organizer, apply_reply, inherit, is_outdated, stamp},
 };
@@ -89,6 +89,23 @@ pub fn record_failure(
     for attendee in calendar.entries_mut().flat_map(|entry| entry.all_mut("ATTENDEE")) {
         if attendee.has("SCHEDULE-STATUS", SENT) && people.of(attendee).as_deref() == Some(person) {
             set_failure(attendee, Some((status, reason)));
+        }
+    }
+}
+
+/// Undoes [`record_failure`] for `person`, where `is_over` accepts the status and the reason.
+pub fn retract_failure(
+    calendar: &mut Component,
+    person: &str,
+    is_over: impl Fn(&str, &str) -> bool,
+    people: People<'_>,
+) {
+    for attendee in calendar.entries_mut().flat_map(|entry| entry.all_mut("ATTENDEE")) {
+        if failure(attendee).is_some_and(|(status, reason)| is_over(status, reason))
+            && people.of(attendee).as_deref() == Some(person)
+        {
+            attendee.set_parameter("SCHEDULE-STATUS", Some(SENT));
+            attendee.set_parameter(REASON, None);
         }
     }
 }

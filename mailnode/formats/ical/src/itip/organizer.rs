@@ -167,6 +167,23 @@ pub fn is_news(old: &Component, new: &Component) -> bool {
     !difference(Some(old), Some(new), 0).is_empty()
 }
 
+/// Whether the occurrences in a `REQUEST` are still the same in the organizer's copy. True for other methods.
+pub fn is_current(stored: &Component, message: &Component) -> bool {
+    let (own, sent) = (Series::new(stored), Series::new(message));
+    let is_same = |entry: &Component| {
+        counterpart(&own, &sent, entry).is_some_and(|current| {
+            let (mut was, mut is) = (shared(entry), shared(&current));
+            // A message lacks the large files.
+            was.retain(|(name, _)| *name != "ATTACH");
+            is.retain(|(name, _)| *name != "ATTACH");
+            was == is
+                && timing(&sent, entry) == timing(&own, &current)
+                && entry.has("STATUS", "CANCELLED") == current.has("STATUS", "CANCELLED")
+        })
+    };
+    !message.has("METHOD", "REQUEST") || message.entries().all(is_same)
+}
+
 /// What an attendee of the entries with these keys sees. The other occurrences are excluded.
 fn view(calendar: Option<&Component>, keys: &BTreeSet<Option<i64>>) -> Option<Component> {
     let calendar = calendar.filter(|_| !keys.is_empty())?;
