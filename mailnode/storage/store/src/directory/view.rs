@@ -3,6 +3,10 @@
 //! A copy of group 0 in hash maps, built at start and after a snapshot, and brought up to date after each batch.
 //! Readers and the writer hold its lock for a few map operations only.
 
+mod changes;
+mod lists;
+mod sign_in;
+
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
@@ -12,14 +16,14 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
+pub(crate) use self::changes::DirectoryChange;
 use crate::{
-    AccountSecurity, AclEntry, Address, BrowserSession, DkimKey, Domain, DomainRecord, Forwarding, Founding,
-    LegacyRoute, ListId, ListPart, ListRecord, LoginHistory, MailSettings, MailboxId, MailboxRecord,
-    MoveRecord, PartitionId, PasswordOverride, Referrer, SecretHash, SessionEpochs, StoredMailbox, StsMode,
-    Timestamp,
+    Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, LegacyRoute, ListId, ListPart, ListRecord,
+    LoginHistory, MailSettings, MailboxId, MailboxRecord, MoveRecord, PartitionId, PasswordOverride,
+    Referrer, SessionEpochs, StsMode, Timestamp,
     directory::{
-        display_names::DisplayNames, grants::GrantIndex, lapsed::ReferenceIndex, references::History,
-        security::SecurityIndex, sign_in::SignInRules, sign_on::SignOn,
+        display_names::DisplayNames, grants::GrantIndex, lapsed::ReferenceIndex, security::SecurityIndex,
+        sign_in::SignInRules,
     },
     moves::directory::MoveIndex,
     recall::RecallBlock,
@@ -30,7 +34,8 @@ use crate::{
 #[derive(Debug, Clone, Default)]
 pub struct Directory(Arc<RwLock<Maps>>, Arc<PasswordsChanged>, Arc<GrantsChanged>);
 
-/// Notified after each batch that may have changed a [`PasswordOverride`] or an [`AccountSecurity`], or ended sessions.
+/// Notified after each batch that may have changed a [`PasswordOverride`] or an
+/// [`AccountSecurity`](crate::AccountSecurity), or ended sessions.
 type PasswordsChanged = Notify;
 /// Notified after each batch that may have changed what a user is granted in another mailbox.
 type GrantsChanged = Notify;
@@ -66,48 +71,6 @@ pub struct DeletedList {
     pub record: Arc<ListRecord>,
     /// When its data may be purged.
     pub purge_at: Timestamp,
-}
-
-/// A change of group 0: the new state of one item, or `None` if it is gone.
-#[derive(Debug, Clone)]
-pub(crate) enum DirectoryChange {
-    Domain(Domain, Option<Box<Lossless<DomainRecord>>>),
-    /// Empty: there are none.
-    Keys(Domain, Arc<[DkimKey]>),
-    Sts(Domain, Option<StsMode>),
-    Mailbox(MailboxId, Option<StoredMailbox>),
-    /// `None` if its mail is not forwarded.
-    Forwarding(MailboxId, Option<Arc<Forwarding>>),
-    Password(MailboxId, Option<Arc<PasswordOverride>>),
-    Epochs(MailboxId, Option<SessionEpochs>),
-    /// In years; 0 if there is none.
-    KeepPeriod(MailboxId, u32),
-    History(Address, Option<Arc<History>>),
-    /// The name of a desk, and its staff and approvers.
-    Staff(String, Vec<Address>),
-    Logins(MailboxId, Option<LoginHistory>),
-    MailSettings(MailboxId, Option<Arc<MailSettings>>),
-    Security(MailboxId, Option<Arc<AccountSecurity>>),
-    SealedTotp(MailboxId, Option<Arc<[u8]>>),
-    SignInRules(MailboxId, Option<SignInRules>),
-    SignOn(MailboxId, Option<SignOn>),
-    Passkeys(MailboxId, Option<Arc<crate::StoredPasskeys>>),
-    Sessions(MailboxId, Vec<BrowserSession>),
-    Move(MailboxId, Option<MoveRecord>),
-    Acl(MailboxId, Vec<AclEntry>),
-    /// An owner, the key of an address that its shares name, and the mailbox that they are bound to.
-    Binding(MailboxId, String, Option<MailboxId>),
-    List(ListId, Option<Box<Lossless<ListRecord>>>),
-    DeletedList(ListId, Option<DeletedList>),
-    /// Whether a list has an archive.
-    Archive(ListId, bool),
-    Founding(Founding),
-    Names(crate::directory::renames::NameChange),
-    /// The time until which accounts of a lost cluster may still be restored.
-    Expected(Option<Timestamp>),
-    Demotion(Option<crate::Demotion>),
-    Fork(crate::Fork),
-    RecallBlocks(Vec<RecallBlock>),
 }
 
 #[derive(Debug, Default)]
@@ -190,96 +153,6 @@ impl Directory {
         (self.resolution_in_force(found), may_come)
     }
 
-    /// The mailbox that logs in with this name: its address, at its domain or an alias of it. Aliases of a mailbox are
-    /// not login names. Whether it may log in is for the caller to check.
-    pub fn login(&self, name: &Address) -> Option<Arc<MailboxRecord>> {
-        self.0.read().login(name)
-    }
-
-    /// Like [`Self::login`], with the password override from the same state.
-    pub fn login_with_password(
-        &self,
-        name: &Address,
-    ) -> Option<(Arc<MailboxRecord>, Option<Arc<PasswordOverride>>)> {
-        let maps = self.0.read();
-        let mailbox = maps.login(name)?;
-        let password = maps.passwords.get(&mailbox.id).cloned();
-        Some((mailbox, password))
-    }
-
-    /// The password that a user or the support desk set, if it is in force.
-    pub fn password(&self, mailbox: MailboxId) -> Option<Arc<PasswordOverride>> {
-        self.0.read().passwords.get(&mailbox).cloned()
-    }
-
-    /// A mailbox's second factor and app passwords; `None` if it never had any.
-    pub fn security(&self, mailbox: MailboxId) -> Option<Arc<AccountSecurity>> {
-        self.0.read().security.accounts.get(&mailbox).cloned()
-    }
-
-    /// What policies demand of the sign-ins to a mailbox; `None` if they demand nothing.
-    pub fn sign_in_rules(&self, mailbox: MailboxId) -> Option<SignInRules> {
-        self.0.read().sign_in_rules.get(&mailbox).copied()
-    }
-
-    /// The first end of an enrolment period after `now`.
-    pub fn next_enrolment_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        self.0.read().sign_in_rules.values().filter_map(SignInRules::deadline).filter(|at| *at > now).min()
-    }
-
-    /// A mailbox's passkeys.
-    pub fn passkeys(&self, mailbox: MailboxId) -> Arc<crate::StoredPasskeys> {
-        self.0.read().security.passkeys.get(&mailbox).cloned().unwrap_or_default()
-    }
-
-    /// The encrypted key of a mailbox's second factor.
-    pub fn sealed_totp(&self, mailbox: MailboxId) -> Option<Arc<[u8]>> {
-        self.0.read().security.sealed_totp.get(&mailbox).cloned()
-    }
-
-    /// The [binding](crate::Operation::BindSignOn) of a mailbox to a user of the identity provider.
-    pub fn sign_on(&self, mailbox: MailboxId) -> Option<[u8; 32]> {
-        self.0.read().security.sign_ons.get(&mailbox).map(|sign_on| sign_on.binding)
-    }
-
-    /// Whether that user's [last sign-in](crate::Operation::RecordSignOn) had a second factor; `None` if not known.
-    pub fn sign_on_has_second_factor(&self, mailbox: MailboxId) -> Option<bool> {
-        self.0.read().security.sign_ons.get(&mailbox)?.has_second_factor
-    }
-
-    /// The mailboxes that have an authenticator app, including deleted ones.
-    pub fn mailboxes_with_totp(&self) -> Vec<MailboxId> {
-        let maps = self.0.read();
-        maps.security
-            .accounts
-            .iter()
-            .filter(|(_, security)| security.totp.as_ref().is_some_and(crate::Totp::has_key))
-            .map(|(id, _)| *id)
-            .collect()
-    }
-
-    /// The live mailbox that has this app password.
-    pub fn app_password_owner(&self, hash: SecretHash) -> Option<Arc<MailboxRecord>> {
-        let maps = self.0.read();
-        maps.security.owners(hash).find_map(|id| maps.mailboxes.get(&id).cloned())
-    }
-
-    /// A mailbox's browser sessions, including expired ones.
-    pub fn browser_sessions(&self, mailbox: MailboxId) -> Arc<[BrowserSession]> {
-        self.0.read().security.sessions.get(&mailbox).cloned().unwrap_or_default()
-    }
-
-    /// How often a mailbox's sessions were ended.
-    pub fn session_epochs(&self, mailbox: MailboxId) -> SessionEpochs {
-        self.0.read().epochs.get(&mailbox).copied().unwrap_or_default()
-    }
-
-    /// Completes once any [`Self::password`] or [`Self::security`] may have changed, or sessions ended, after this
-    /// call.
-    pub fn passwords_changed(&self) -> impl Future<Output = ()> + Send + '_ {
-        self.1.notified()
-    }
-
     /// Completes once any [`Self::grants`] may have changed after this call.
     pub fn grants_changed(&self) -> impl Future<Output = ()> + Send + '_ {
         self.2.notified()
@@ -293,21 +166,6 @@ impl Directory {
     /// `read` must not use the directory.
     pub(crate) fn reference_index<R>(&self, read: impl FnOnce(&ReferenceIndex) -> R) -> R {
         read(&self.0.read().references)
-    }
-
-    /// Whether the address is one of a mailing list.
-    pub(crate) fn is_list(&self, address: &Address) -> bool {
-        matches!(self.0.read().resolve(address), Resolution::List(..))
-    }
-
-    /// A mailbox's login history.
-    pub fn logins(&self, mailbox: MailboxId) -> Option<LoginHistory> {
-        self.0.read().logins.get(&mailbox).copied()
-    }
-
-    /// Up to `limit` mailboxes that have no login history yet.
-    pub fn mailboxes_without_logins(&self, limit: usize) -> Vec<MailboxId> {
-        self.0.read().without_logins.iter().copied().take(limit).collect()
     }
 
     /// The mailbox that has this address as its own or as an alias, at its domain or an alias of that. Catch-alls do
@@ -393,26 +251,6 @@ impl Directory {
         self.0.read().domain_extensions.get(domain).cloned().unwrap_or_default()
     }
 
-    /// As [`Self::extension`], of a live mailing list.
-    pub fn list_extension(&self, list: ListId) -> Bytes {
-        self.0.read().list_extensions.get(&list).cloned().unwrap_or_default()
-    }
-
-    /// Whether authors in the domains of a list's namespace may post to it, besides its members.
-    pub fn lets_organisation_post(&self, list: ListId) -> bool {
-        self.0.read().organisation_lists.contains(&list)
-    }
-
-    /// The additional settings of a live list.
-    pub fn list_settings(&self, list: ListId) -> Arc<crate::ListSettings> {
-        self.0.read().list_settings.get(&list).cloned().unwrap_or_default()
-    }
-
-    /// Whether a live list is a distribution group.
-    pub fn is_group(&self, list: ListId) -> bool {
-        self.0.read().list_settings.get(&list).is_some_and(|settings| settings.is_group)
-    }
-
     /// The forwarding and sender lists of a mailbox's user; `None` if the user never set any.
     pub fn mail_settings(&self, mailbox: MailboxId) -> Option<Arc<MailSettings>> {
         let mut settings = self.0.read().mail_settings.get(&mailbox).cloned()?;
@@ -427,87 +265,6 @@ impl Directory {
     /// The forwarding that the user has set, unless the administrator forbids it.
     pub fn user_forwarding(&self, mailbox: &MailboxRecord) -> Option<Forwarding> {
         self.mail_settings(mailbox.id)?.forwarding.clone().filter(|_| !mailbox.forbids_user_forwarding())
-    }
-
-    /// A mailing list by id. Lists are returned without the members that have [lapsed](Self::has_lapsed).
-    pub fn list(&self, id: ListId) -> Option<Arc<ListRecord>> {
-        let list = self.0.read().lists.get(&id).cloned()?;
-        Some(self.list_in_force(list))
-    }
-
-    /// A mailing list by id, also one that was deleted and is kept.
-    pub fn kept_list(&self, id: ListId) -> Option<Arc<ListRecord>> {
-        let maps = self.0.read();
-        let deleted = || maps.deleted_lists.get(&id).map(|list| &list.record);
-        let list = maps.lists.get(&id).or_else(deleted).cloned()?;
-        drop(maps);
-        Some(self.list_in_force(list))
-    }
-
-    /// Mailing lists that are deleted and not forgotten, by id.
-    pub fn deleted_lists(&self) -> Vec<DeletedList> {
-        let mut deleted: Vec<_> = self.0.read().deleted_lists.values().cloned().collect();
-        deleted.sort_by_key(|list| list.record.id);
-        deleted
-    }
-
-    /// The mailing list that has this bounce address, also a deleted one that is retained. Several may have had the
-    /// address: `is_it` selects one, and must not use the directory.
-    pub fn sending_list(
-        &self,
-        bounces: &Address,
-        is_it: impl Fn(&ListRecord) -> bool,
-    ) -> Option<Arc<ListRecord>> {
-        let maps = self.0.read();
-        if let Resolution::List(list, ListPart::Bounces(_)) = maps.resolve(bounces)
-            && is_it(&list)
-        {
-            return Some(list);
-        }
-        let key = bounces.key();
-        let (local, domain) = key.rsplit_once('@')?;
-        let (name, ListPart::Bounces(_)) = ListPart::split(local)? else { return None };
-        let address = format!("{name}@{domain}");
-        let mut deleted = maps.deleted_lists.values().map(|deleted| &deleted.record);
-        deleted.find(|list| list.address.key() == address && is_it(list)).cloned()
-    }
-
-    /// A mailing list by its address or an alias, at its domain or an alias of it.
-    pub fn list_named(&self, address: &Address) -> Option<Arc<ListRecord>> {
-        match self.resolve(address) {
-            Resolution::List(list, ListPart::Post) => Some(list),
-            _ => None,
-        }
-    }
-
-    /// All mailing lists, by id.
-    pub fn lists(&self) -> Vec<Arc<ListRecord>> {
-        self.declared_lists().into_iter().map(|list| self.list_in_force(list)).collect()
-    }
-
-    pub(crate) fn declared_lists(&self) -> Vec<Arc<ListRecord>> {
-        let mut lists: Vec<_> = self.0.read().lists.values().cloned().collect();
-        lists.sort_by_key(|list| list.id);
-        lists
-    }
-
-    /// A mailing list by id, when it has an archive.
-    pub fn archived_list(&self, id: ListId) -> Option<Arc<ListRecord>> {
-        self.list(id).filter(|_| self.has_archive(id))
-    }
-
-    /// Whether a mailing list archives its posts, also while it is deleted.
-    pub fn has_archive(&self, id: ListId) -> bool {
-        self.0.read().archives.contains(&id)
-    }
-
-    /// All mailing lists that have an archive, by id.
-    pub fn archived_lists(&self) -> Vec<Arc<ListRecord>> {
-        let maps = self.0.read();
-        let mut lists: Vec<_> = maps.archives.iter().filter_map(|id| maps.lists.get(id)).cloned().collect();
-        drop(maps);
-        lists.sort_by_key(|list| list.id);
-        lists.into_iter().map(|list| self.list_in_force(list)).collect()
     }
 
     /// A domain by its own name or an alias.
@@ -654,56 +411,6 @@ impl Directory {
     pub fn lacks_accounts(&self, now: Timestamp) -> bool {
         self.0.read().lacks_accounts(now)
     }
-
-    /// Brings the maps up to date with a committed batch.
-    pub(crate) fn apply(&self, changes: Vec<DirectoryChange>) {
-        let has_passwords = changes.iter().any(|change| {
-            matches!(
-                change,
-                DirectoryChange::Password(..)
-                    | DirectoryChange::Security(..)
-                    | DirectoryChange::Epochs(..)
-                    | DirectoryChange::SignInRules(..)
-                    | DirectoryChange::Fork(..)
-            )
-        });
-        let has_grants = changes.iter().any(|change| {
-            matches!(
-                change,
-                DirectoryChange::Acl(..) | DirectoryChange::Mailbox(..) | DirectoryChange::Domain(..)
-            )
-        });
-        let mut maps = self.0.write();
-        if has_grants
-            || changes
-                .iter()
-                .any(|change| matches!(change, DirectoryChange::History(..) | DirectoryChange::List(..)))
-        {
-            maps.references.lists = Arc::default();
-        }
-        for change in changes {
-            maps.apply(change);
-        }
-        drop(maps);
-        if has_grants {
-            self.2.notify_waiters();
-        }
-        if has_passwords {
-            self.1.notify_waiters();
-        }
-    }
-
-    /// Rebuilds the maps from the complete list of changes.
-    pub(crate) fn replace(&self, all: Vec<DirectoryChange>) {
-        let mut maps = Maps::default();
-        for change in all {
-            maps.apply(change);
-        }
-        // The old maps are dropped outside the lock.
-        let _old = std::mem::replace(&mut *self.0.write(), maps);
-        self.1.notify_waiters();
-        self.2.notify_waiters();
-    }
 }
 
 impl Maps {
@@ -765,164 +472,6 @@ impl Maps {
         let own = format!("{name}@{domain}");
         // An alias stands only for the posting address.
         found(&own).filter(|list| list.address.key() == own).map(|list| (list, part))
-    }
-
-    fn set_list(&mut self, id: ListId, record: Option<Box<Lossless<ListRecord>>>) {
-        match record.as_ref().and_then(|record| record.extension()) {
-            Some(extension) => self.list_extensions.insert(id, Bytes::copy_from_slice(extension)),
-            None => self.list_extensions.remove(&id),
-        };
-        match record.as_ref().is_some_and(|record| record.has_legacy_delivery()) {
-            true => self.legacy_lists.insert(id),
-            false => self.legacy_lists.remove(&id),
-        };
-        match record.as_ref().is_some_and(|record| record.lets_organisation_post()) {
-            true => self.organisation_lists.insert(id),
-            false => self.organisation_lists.remove(&id),
-        };
-        match record.as_ref().map(|record| record.settings()).filter(|own| *own != Default::default()) {
-            Some(settings) => self.list_settings.insert(id, Arc::new(settings)),
-            None => self.list_settings.remove(&id),
-        };
-        self.lists.remove(&id);
-        for key in self.list_keys.remove(&id).unwrap_or_default() {
-            if self.list_addresses.get(&key) == Some(&id) {
-                self.list_addresses.remove(&key);
-            }
-        }
-        if let Some(record) = record {
-            let keys = list_address_keys(&record);
-            self.list_addresses.extend(keys.iter().map(|key| (key.clone(), id)));
-            self.list_keys.insert(id, keys);
-            self.lists.insert(id, Arc::new(record.into_inner()));
-        }
-    }
-
-    fn apply(&mut self, change: DirectoryChange) {
-        match change {
-            DirectoryChange::Domain(domain, record) => self.set_domain(domain, record),
-            DirectoryChange::Keys(domain, keys) if keys.is_empty() => drop(self.keys.remove(&domain)),
-            DirectoryChange::Keys(domain, keys) => drop(self.keys.insert(domain, keys)),
-            DirectoryChange::Sts(domain, None) => drop(self.sts.remove(&domain)),
-            DirectoryChange::Sts(domain, Some(mode)) => drop(self.sts.insert(domain, mode)),
-            DirectoryChange::Mailbox(id, entry) => self.set_mailbox(id, entry),
-            DirectoryChange::Forwarding(id, None) => drop(self.forwardings.remove(&id)),
-            DirectoryChange::Forwarding(id, Some(forwarding)) => {
-                drop(self.forwardings.insert(id, forwarding))
-            }
-            DirectoryChange::Password(id, None) => drop(self.passwords.remove(&id)),
-            DirectoryChange::Password(id, Some(password)) => drop(self.passwords.insert(id, password)),
-            DirectoryChange::Security(id, security) => self.security.set_account(id, security),
-            DirectoryChange::SealedTotp(id, None) => drop(self.security.sealed_totp.remove(&id)),
-            DirectoryChange::SealedTotp(id, Some(sealed)) => {
-                drop(self.security.sealed_totp.insert(id, sealed))
-            }
-            DirectoryChange::SignInRules(id, None) => drop(self.sign_in_rules.remove(&id)),
-            DirectoryChange::SignInRules(id, Some(rules)) => drop(self.sign_in_rules.insert(id, rules)),
-            DirectoryChange::Passkeys(id, None) => drop(self.security.passkeys.remove(&id)),
-            DirectoryChange::Passkeys(id, Some(all)) => drop(self.security.passkeys.insert(id, all)),
-            DirectoryChange::SignOn(id, None) => drop(self.security.sign_ons.remove(&id)),
-            DirectoryChange::SignOn(id, Some(sign_on)) => drop(self.security.sign_ons.insert(id, sign_on)),
-            DirectoryChange::Sessions(id, sessions) => self.security.set_sessions(id, sessions),
-            DirectoryChange::MailSettings(id, None) => drop(self.mail_settings.remove(&id)),
-            DirectoryChange::MailSettings(id, Some(settings)) => {
-                drop(self.mail_settings.insert(id, settings))
-            }
-            DirectoryChange::KeepPeriod(id, 0) => drop(self.keep_periods.remove(&id)),
-            DirectoryChange::KeepPeriod(id, years) => drop(self.keep_periods.insert(id, years)),
-            DirectoryChange::Epochs(id, None) => drop(self.epochs.remove(&id)),
-            DirectoryChange::Epochs(id, Some(epochs)) => drop(self.epochs.insert(id, epochs)),
-            DirectoryChange::History(address, None) => drop(self.references.histories.remove(&address)),
-            DirectoryChange::History(address, Some(history)) => {
-                drop(self.references.histories.insert(address, history))
-            }
-            DirectoryChange::Staff(desk, staff) => drop(self.references.staff.insert(desk, staff)),
-            DirectoryChange::Logins(id, None) => drop(self.logins.remove(&id)),
-            DirectoryChange::Logins(id, Some(history)) => {
-                self.without_logins.remove(&id);
-                self.logins.insert(id, history);
-            }
-            DirectoryChange::Move(id, record) => self.moves.set(id, record),
-            DirectoryChange::Acl(id, entries) => self.grants.set_acl(id, entries),
-            DirectoryChange::Binding(id, address, grantee) => self.grants.set_binding(id, address, grantee),
-            DirectoryChange::List(id, record) => self.set_list(id, record),
-            DirectoryChange::DeletedList(id, None) => drop(self.deleted_lists.remove(&id)),
-            DirectoryChange::DeletedList(id, Some(list)) => drop(self.deleted_lists.insert(id, list)),
-            DirectoryChange::Archive(id, true) => drop(self.archives.insert(id)),
-            DirectoryChange::Archive(id, false) => drop(self.archives.remove(&id)),
-            DirectoryChange::Names(change) => self.previous_names.apply(change),
-            DirectoryChange::Founding(founding) => self.founding = Some(founding),
-            DirectoryChange::RecallBlocks(all) => self.recall_blocks = (!all.is_empty()).then(|| all.into()),
-            DirectoryChange::Fork(fork) => self.fork = Some(fork),
-            DirectoryChange::Expected(until) => self.expected = until,
-            DirectoryChange::Demotion(demotion) => self.demotion = demotion,
-        }
-    }
-
-    fn set_domain(&mut self, domain: Domain, record: Option<Box<Lossless<DomainRecord>>>) {
-        match record.as_ref().and_then(|record| record.extension()) {
-            Some(extension) => {
-                self.domain_extensions.insert(domain.clone(), Bytes::copy_from_slice(extension))
-            }
-            None => self.domain_extensions.remove(&domain),
-        };
-        match record.as_ref().and_then(|record| record.legacy_route()) {
-            Some(route) => self.legacy_routes.insert(domain.clone(), Arc::new(route)),
-            None => self.legacy_routes.remove(&domain),
-        };
-        if let Some(old) = self.domains.remove(&domain) {
-            for name in std::iter::once(&old.domain).chain(&old.aliases) {
-                self.names.remove(name);
-            }
-        }
-        if let Some(record) = record {
-            for name in std::iter::once(&record.domain).chain(&record.aliases) {
-                self.names.insert(name.clone(), domain.clone());
-            }
-            self.domains.insert(domain, Arc::new(record.into_inner()));
-        }
-    }
-
-    fn set_mailbox(&mut self, id: MailboxId, entry: Option<StoredMailbox>) {
-        match entry.as_ref().and_then(|entry| entry.record.extension()) {
-            Some(extension) => self.extensions.insert(id, Bytes::copy_from_slice(extension)),
-            None => self.extensions.remove(&id),
-        };
-        match entry.as_ref().filter(|entry| entry.record.has_legal_hold()) {
-            Some(entry) => self.legal_holds.insert(id, entry.record.partition),
-            None => self.legal_holds.remove(&id),
-        };
-        match entry.as_ref().is_some_and(|entry| entry.record.has_legacy_delivery()) {
-            true => self.legacy_deliveries.insert(id),
-            false => self.legacy_deliveries.remove(&id),
-        };
-        self.deleted.remove(&id);
-        self.without_logins.remove(&id);
-        if let Some(old) = self.mailboxes.remove(&id) {
-            self.display_names.remove(&old);
-            self.grants.remove_shares(&old);
-            for key in address_keys(&old) {
-                // It may have gone to another mailbox earlier in the same batch.
-                if self.addresses.get(&key) == Some(&id) {
-                    self.addresses.remove(&key);
-                }
-            }
-        }
-        match entry {
-            Some(StoredMailbox { record, purge_at: Some(purge_at) }) => {
-                self.deleted.insert(id, DeletedMailbox { record: Arc::new(record.into_inner()), purge_at });
-            }
-            Some(StoredMailbox { record, purge_at: None }) => {
-                if !self.logins.contains_key(&id) {
-                    self.without_logins.insert(id);
-                }
-                self.display_names.add(&record);
-                self.grants.add_shares(&record);
-                self.addresses.extend(address_keys(&record).into_iter().map(|key| (key, id)));
-                self.mailboxes.insert(id, Arc::new(record.into_inner()));
-            }
-            None => {}
-        }
     }
 }
 
