@@ -44,7 +44,9 @@ fn nothing_is_wrong_with_the_code_as_it_is() {
 #[test]
 fn every_ready_node_serves_every_partition_during_a_fault_of_one_node_or_link() {
     let mut failures = Vec::new();
-    for seed in FIRST_SERVICE_SEED..FIRST_SERVICE_SEED + SERVICE_FAULTS {
+    // In these, a node without a replica forwards to a former leader whose disk takes seconds to sync.
+    let former_leader = [33, 43];
+    for seed in (0..SERVICE_FAULTS).chain(former_leader).map(|offset| FIRST_SERVICE_SEED + offset) {
         let report = run(seed, None);
         if let Some(violation) = report.violations.first() {
             let fault = report.events_in_words.iter().find(|event| event.contains("strikes"));

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -469,14 +470,39 @@ impl Proposer {
                 "the group has not been raised to a format level that this node supports yet".into(),
             );
         }
-        match timeout(within, self.write(group, command)).await {
-            Ok(Ok(response)) => response.data.map_or_else(|| Attempt::Failed(STOPPED.into()), Attempt::Done),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => not_leader(forward),
+        let write = pin!(self.write(group, command));
+        match self.ask_engine(group, Instant::now() + within, write).await {
+            Some(Ok(response)) => {
+                response.data.map_or_else(|| Attempt::Failed(STOPPED.into()), Attempt::Done)
+            }
+            Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => not_leader(forward),
             // Truncated by a new leader's log. If another replica kept it, it may still be committed: the command's id
             // makes the next attempt harmless.
-            Ok(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(forward)))) => not_leader(forward),
-            Ok(Err(error)) => Attempt::Failed(error.to_string()),
-            Err(_) => Attempt::Failed("not committed in time".into()),
+            Some(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(forward)))) => {
+                not_leader(forward)
+            }
+            Some(Err(error)) => Attempt::Failed(error.to_string()),
+            None => Attempt::Failed("not committed in time".into()),
+        }
+    }
+
+    /// Waits for a call to this node's engine; `None` if the deadline passes, or the disk is stuck and the replica has
+    /// no lease. While such a disk stores a vote, the engine neither answers nor reports that it has been replaced, and
+    /// a caller without a replica cannot see the new leader.
+    async fn ask_engine<T>(
+        &self,
+        group: &Group,
+        deadline: Instant,
+        mut call: impl Future<Output = T> + Unpin,
+    ) -> Option<T> {
+        let lease = self.core.config.lease();
+        loop {
+            if let Ok(answer) = timeout_at(deadline.min(Instant::now() + lease), &mut call).await {
+                return Some(answer);
+            }
+            if Instant::now() >= deadline || (self.core.disk.is_stuck() && !group.leads(lease)) {
+                return None;
+            }
         }
     }
 
@@ -528,15 +554,16 @@ impl Proposer {
             return Attempt::Done(applied(group));
         }
         let (read, deadline) = (group.read_quorum.begin(), Instant::now() + within);
-        match timeout_at(deadline, group.raft.get_read_linearizer(ReadPolicy::ReadIndex)).await {
-            Ok(Ok(linearizer)) => {
+        let round = pin!(group.raft.get_read_linearizer(ReadPolicy::ReadIndex));
+        match self.ask_engine(group, deadline, round).await {
+            Some(Ok(linearizer)) => {
                 self.confirm_read(group, read, *linearizer.read_log_id().log_id(), deadline).await
             }
-            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
+            Some(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 not_leader(forward)
             }
-            Ok(Err(error)) => Attempt::Failed(error.to_string()),
-            Err(_) => Attempt::Failed(UNCONFIRMED.into()),
+            Some(Err(error)) => Attempt::Failed(error.to_string()),
+            None => Attempt::Failed(UNCONFIRMED.into()),
         }
     }
 
