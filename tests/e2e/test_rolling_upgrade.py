@@ -129,6 +129,11 @@ def move_alice(dev):
     return subprocess.run([*command, *move], capture_output=True, text=True, timeout=180, check=False)
 
 
+def restored_mail(root):
+    files = [path for path in root.rglob("*") if path.parent.name in ("cur", "new") and path.parent != root]
+    return sorted((path.parent.relative_to(root), path.read_bytes()) for path in files)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path, release):
@@ -179,13 +184,17 @@ def test_a_rolling_update_from_the_release_loses_and_duplicates_nothing(tmp_path
 
     earlier, later = restore_with_release(before), restore_with_release(after)
     assert earlier.returncode == 0, earlier
-    if level > release.level:
+    assert place.run("restore", "--all", "--backup", after, "--to-maildir", str(tmp_path / "new"))["problems"] == []
+    # Every backup from level 5 on has records of that level. Level 6 adds kinds only for digests and held posts.
+    if release.level < 5:
         assert later.returncode == 1 and "which this version does not know" in later.stderr, later
-        refused = run_released(release, "mailnode", "--config", dev.directory / "data" / "node-0" / "mailnode.yaml")
-        assert refused.returncode != 0 and f"format level {level}" in refused.stdout + refused.stderr, refused
     else:
         assert later.returncode == 0, later
-    assert place.run("restore", "--all", "--backup", after, "--to-maildir", str(tmp_path / "new"))["problems"] == []
+        assert len(restored_mail(tmp_path / "new")) > 0
+        assert restored_mail(tmp_path / after) == restored_mail(tmp_path / "new")
+    if level > release.level:
+        refused = run_released(release, "mailnode", "--config", dev.directory / "data" / "node-0" / "mailnode.yaml")
+        assert refused.returncode != 0 and f"format level {level}" in refused.stdout + refused.stderr, refused
 
     with Dev(tmp_path / "dev", {}, nodes=3) as dev:
         check_mail(dev, ledger, password)
