@@ -53,6 +53,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(paths, ["proto"])?;
     let mut builder = tonic_prost_build::configure()
         .bytes(".quorumail.peer.v1")
+        // This message is `Eq` and `Hash` in version 0.4.0, but prost derives neither for a message with a map.
+        .btree_map(".quorumail.admin.v1.SweepMailRequest.others")
+        .message_attribute(".quorumail.admin.v1.SweepMailRequest", "#[derive(Eq, Hash)]")
         .skip_debug(SECRET.iter().map(|name| format!(".quorumail.admin.v1.{name}")));
     for file in files.file.iter().filter(|file| !EXHAUSTIVE.contains(&file.name())) {
         let messages = file.message_type.iter().map(|message| message.name());

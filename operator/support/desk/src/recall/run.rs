@@ -6,7 +6,7 @@
 //!
 //! An undo leaves the copies that another recall matches, and is repeated when that one is undone too.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
 use quorumail_proto::{
@@ -317,8 +317,8 @@ pub async fn advance(desk: &Desk, id: &str, progress: Progress<'_>) -> Result<Re
 }
 
 /// The messages of the recalls that are not undone, by their ids.
-async fn in_force(desk: &Desk) -> Result<HashMap<String, MailSelection>, DeskError> {
-    let mut selections = HashMap::new();
+async fn in_force(desk: &Desk) -> Result<BTreeMap<String, MailSelection>, DeskError> {
+    let mut selections = BTreeMap::new();
     for recall in newest::<Recall>(desk, KIND).await? {
         if recall.undone.is_none() {
             let selection = Selection { until: Some(recall.blocks_until), ..recall.selection };
@@ -338,7 +338,7 @@ async fn run_passes(desk: &Desk, id: &str, progress: Progress<'_>) -> Result<Rec
             other => other.map(|_| None)?,
         };
         let (selection, undo) = (Some(recall.selection.within(desk).await?), recall.undone.is_some());
-        let others = if undo { in_force(desk).await? } else { HashMap::new() };
+        let others = if undo { in_force(desk).await? } else { BTreeMap::new() };
         let request =
             message!(SweepMailRequest { selection, recall: id.to_owned(), undo, cursor, dry_run, others });
         let mut step = desk.admin.sweep_mail(&request).await?;
