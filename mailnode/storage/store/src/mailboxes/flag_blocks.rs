@@ -127,21 +127,29 @@ impl Block {
 pub(crate) struct Overlay(Option<((MailboxId, FolderId, u32), Block)>);
 
 impl Overlay {
-    /// Gives the message its current flags and MODSEQ. Returns whether they came from a block.
-    pub(crate) fn apply(
+    /// The MODSEQ and flags of a message, if a block has them.
+    pub(crate) fn get(
         &mut self,
         view: &impl View,
         (mailbox, folder): (MailboxId, FolderId),
         uid: Uid,
-        message: &mut Message,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<Option<&(ModSeq, FlagSet)>, StoreError> {
         let wanted = (mailbox, folder, number(uid));
         if self.0.as_ref().is_none_or(|(loaded, _)| *loaded != wanted) {
             self.0 = Some((wanted, Block::load(view, mailbox, folder, wanted.2)?));
         }
-        let Some((mod_seq, flags)) = self.0.as_ref().and_then(|(_, block)| block.get(uid)) else {
-            return Ok(false);
-        };
+        Ok(self.0.as_ref().and_then(|(_, block)| block.get(uid)))
+    }
+
+    /// Gives the message its current flags and MODSEQ. Returns whether they came from a block.
+    pub(crate) fn apply(
+        &mut self,
+        view: &impl View,
+        place: (MailboxId, FolderId),
+        uid: Uid,
+        message: &mut Message,
+    ) -> Result<bool, StoreError> {
+        let Some((mod_seq, flags)) = self.get(view, place, uid)? else { return Ok(false) };
         (message.mod_seq, message.flags) = (*mod_seq, flags.clone());
         Ok(true)
     }

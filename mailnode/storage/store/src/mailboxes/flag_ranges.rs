@@ -10,7 +10,7 @@ use crate::{
     mailboxes::{
         flag_blocks::{self, Block},
         flags::FlagSet,
-        folders::Mailbox,
+        folders::{Folder, Mailbox},
         message_reader::MessageReader,
     },
 };
@@ -33,6 +33,10 @@ fn keyword_bytes(flags: &FlagSet) -> usize {
     flags.keywords().iter().map(|keyword| keyword.len() + 1).sum()
 }
 
+fn fits_block(flags: &FlagSet) -> bool {
+    keyword_bytes(flags) <= MAX_PACKED_KEYWORD_BYTES
+}
+
 /// Builds a [`FlagTable`] from messages in ascending order.
 #[derive(Default)]
 struct TableBuilder {
@@ -42,15 +46,18 @@ struct TableBuilder {
 }
 
 impl TableBuilder {
-    /// Returns the position of the flags in `sets`.
-    fn push(&mut self, uid: Uid, mod_seq: ModSeq, flags: FlagSet) -> u32 {
-        let repeated = self.runs.last().map(|run| run.set).filter(|set| self.sets[*set as usize] == flags);
-        let set = repeated.unwrap_or_else(|| {
-            *self.positions.entry(flags).or_insert_with_key(|flags| {
-                self.sets.push(flags.clone());
-                self.sets.len() as u32 - 1
-            })
-        });
+    /// The position of the flags in `sets`, to which it adds them if they are new.
+    fn position(&mut self, flags: &FlagSet) -> u32 {
+        let repeated = self.runs.last().map(|run| run.set).filter(|set| self.sets[*set as usize] == *flags);
+        repeated.or_else(|| self.positions.get(flags).copied()).unwrap_or_else(|| {
+            let set = self.sets.len() as u32;
+            self.sets.push(flags.clone());
+            self.positions.insert(flags.clone(), set);
+            set
+        })
+    }
+
+    fn push(&mut self, uid: Uid, mod_seq: ModSeq, set: u32) {
         match self.runs.last_mut() {
             Some(run)
                 if (run.set, run.mod_seq) == (set, mod_seq)
@@ -60,7 +67,6 @@ impl TableBuilder {
             }
             _ => self.runs.push(FlagRun { uids: UidRange { first: uid, last: uid }, mod_seq, set }),
         }
-        set
     }
 
     fn finish(self, next: Option<Uid>) -> FlagTable {
@@ -76,15 +82,75 @@ pub(crate) fn answer(
     ranges: &[UidRange],
 ) -> Result<FlagTable, StoreError> {
     let (mut table, mut cost) = (TableBuilder::default(), 0);
-    let next = MessageReader::new(view, mailbox, folder).in_ranges(ranges, |uid, message| {
+    let next = MessageReader::new(view, mailbox, folder).flags_in_ranges(ranges, |uid, mod_seq, flags| {
         if cost >= QUERY_COST {
             return false;
         }
-        cost += MESSAGE_COST + keyword_bytes(&message.flags);
-        table.push(uid, message.mod_seq, message.flags);
+        cost += MESSAGE_COST + keyword_bytes(flags);
+        let set = table.position(flags);
+        table.push(uid, mod_seq, set);
         true
     })?;
     Ok(table.finish(next))
+}
+
+/// What a command makes of one set of flags.
+#[derive(Clone, Copy)]
+struct Effect {
+    /// The position of the new flags in the table.
+    set: u32,
+    is_change: bool,
+    /// The change to the number of unseen messages.
+    unseen: i32,
+    /// Whether `\Deleted` is involved, or the flags do not fit into a block.
+    needs_record: bool,
+}
+
+/// The changes of a command. Neighbouring messages mostly have the same flags, and then share one [`Effect`].
+struct Plan {
+    mode: StoreFlags,
+    wanted: FlagSet,
+    /// The MODSEQ of the messages that change.
+    mod_seq: ModSeq,
+    previous: Option<(FlagSet, Effect)>,
+    table: TableBuilder,
+    /// The messages that change, each with the position of its new flags.
+    changed: Vec<(Uid, u32)>,
+    /// Those of them that need their records.
+    with_records: Vec<(Uid, u32)>,
+    /// What the others add to the number of unseen messages.
+    unseen: i32,
+}
+
+impl Plan {
+    fn effect(&mut self, old: &FlagSet) -> Result<Effect, Refusal> {
+        if let Some((_, effect)) = self.previous.as_ref().filter(|(flags, _)| flags == old) {
+            return Ok(*effect);
+        }
+        let new = old.stored(self.mode, &self.wanted)?;
+        let effect = Effect {
+            set: self.table.position(&new),
+            is_change: new != *old,
+            unseen: i32::from(old.seen()) - i32::from(new.seen()),
+            needs_record: old.deleted() || new.deleted() || !fits_block(&new),
+        };
+        self.previous = Some((old.clone(), effect));
+        Ok(effect)
+    }
+
+    fn add(&mut self, uid: Uid, mod_seq: ModSeq, flags: &FlagSet) -> Result<(), Refusal> {
+        let Effect { set, is_change, unseen, needs_record } = self.effect(flags)?;
+        self.table.push(uid, if is_change { self.mod_seq } else { mod_seq }, set);
+        if is_change {
+            self.changed.push((uid, set));
+            if needs_record {
+                self.with_records.push((uid, set));
+            } else {
+                self.unseen += unseen;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Mailbox<'_, '_> {
@@ -107,56 +173,66 @@ impl Mailbox<'_, '_> {
         }
         let wanted = FlagSet::new(flags)?;
         let mut folder = self.folder(folder)?;
-        let span: usize = ranges.iter().map(|range| (range.last.0 - range.first.0) as usize + 1).sum();
-        let expected = span.min(folder.state.messages as usize).min(COMMAND_COST / MESSAGE_COST);
-        let (mut messages, mut cost) = (Vec::with_capacity(expected), 0);
-        let next = MessageReader::new(&*self.txn, self.id, folder.id).in_ranges(ranges, |uid, message| {
-            if cost >= COMMAND_COST {
+        let mut plan = Plan {
+            mode,
+            wanted,
+            mod_seq: ModSeq(self.head.mod_seq + 1),
+            previous: None,
+            table: TableBuilder::default(),
+            changed: Vec::new(),
+            with_records: Vec::new(),
+            unseen: 0,
+        };
+        let (mut cost, mut modified, mut added) = (0, Vec::new(), Ok(()));
+        let mut reader = MessageReader::new(&*self.txn, self.id, folder.id);
+        let next = reader.flags_in_ranges(ranges, |uid, mod_seq, flags| {
+            if cost >= COMMAND_COST || added.is_err() {
                 return false;
             }
-            let mark = if wanted.deleted() || message.flags.deleted() { MARK_COST } else { 0 };
-            cost += MESSAGE_COST + mark + keyword_bytes(&wanted) + keyword_bytes(&message.flags);
-            messages.push((uid, message));
+            let mark = if plan.wanted.deleted() || flags.deleted() { MARK_COST } else { 0 };
+            cost += MESSAGE_COST + mark + keyword_bytes(&plan.wanted) + keyword_bytes(flags);
+            if unchanged_since.is_some_and(|since| mod_seq > since) {
+                modified.push(uid);
+            } else if let Err(refusal) = plan.add(uid, mod_seq, flags) {
+                added = Err(refusal);
+            }
             true
         })?;
-
-        let (mut table, mut modified, mut mod_seq) = (TableBuilder::default(), Vec::new(), None);
-        let (mut packed, mut rewritten) = (Vec::new(), Vec::new());
-        for (uid, message) in messages {
-            if unchanged_since.is_some_and(|since| message.mod_seq > since) {
-                modified.push(uid);
-                continue;
-            }
-            let flags = message.flags.stored(mode, &wanted)?;
-            if flags == message.flags {
-                table.push(uid, message.mod_seq, flags);
-                continue;
-            }
-            let mod_seq = *mod_seq.get_or_insert_with(|| self.next_mod_seq());
-            self.recount_flags(&mut folder, uid, &message, &flags)?;
-            if keyword_bytes(&flags) <= MAX_PACKED_KEYWORD_BYTES {
-                packed.push((uid, table.push(uid, mod_seq, flags)));
-            } else {
-                table.push(uid, mod_seq, flags.clone());
-                rewritten.push((uid, message.mod_seq, Message { mod_seq, flags, ..message }));
-            }
-        }
+        added?;
 
         let previous_mod_seq = folder.state.highest_mod_seq;
-        if let Some(mod_seq) = mod_seq {
-            self.rewrite(folder.id, &rewritten)?;
-            self.pack(folder.id, mod_seq, &packed, &table.sets)?;
-            table.sets.iter().try_for_each(|flags| self.list_keywords(folder.id, flags))?;
-            folder.state.highest_mod_seq = mod_seq;
-            self.save_folder(&folder);
-            self.folder_changed(folder.id);
+        let mod_seq = (!plan.changed.is_empty()).then_some(plan.mod_seq);
+        if mod_seq.is_some() {
+            self.carry_out(&mut folder, &mut plan)?;
         }
-        Ok(Applied::StoredRanges(StoredRanges {
-            previous_mod_seq,
-            mod_seq,
-            table: table.finish(next),
-            modified,
-        }))
+        let table = plan.table.finish(next);
+        Ok(Applied::StoredRanges(StoredRanges { previous_mod_seq, mod_seq, table, modified }))
+    }
+
+    fn carry_out(&mut self, folder: &mut Folder, plan: &mut Plan) -> Result<(), Stop> {
+        let (mod_seq, sets) = (self.next_mod_seq(), &plan.table.sets);
+        assert_eq!(mod_seq, plan.mod_seq, "the plan has the next MODSEQ");
+        let unseen = folder.state.unseen.checked_add_signed(plan.unseen);
+        folder.state.unseen = unseen.expect("a folder's counters are the sums over its messages");
+        let messages = self.existing(folder.id, plan.with_records.iter().map(|(uid, _)| *uid).collect())?;
+        let mut rewritten = Vec::new();
+        for ((uid, message), (_, set)) in messages.into_iter().zip(&plan.with_records) {
+            let flags = &sets[*set as usize];
+            self.recount_flags(folder, uid, &message, flags)?;
+            if !fits_block(flags) {
+                rewritten.push((uid, message.mod_seq, Message { mod_seq, flags: flags.clone(), ..message }));
+            }
+        }
+        if !rewritten.is_empty() {
+            self.rewrite(folder.id, &rewritten)?;
+            plan.changed.retain(|(_, set)| fits_block(&sets[*set as usize]));
+        }
+        self.pack(folder.id, mod_seq, &plan.changed, sets)?;
+        sets.iter().try_for_each(|flags| self.list_keywords(folder.id, flags))?;
+        folder.state.highest_mod_seq = mod_seq;
+        self.save_folder(folder);
+        self.folder_changed(folder.id);
+        Ok(())
     }
 
     /// Writes entries for messages, each given by its UID and the position of its flags in `sets`.
@@ -171,11 +247,12 @@ impl Mailbox<'_, '_> {
             let number = flag_blocks::number(in_block[0].0);
             let mut block = Block::load(&*self.txn, self.id, folder, number)?;
             let mut states = BTreeMap::new();
-            for &(uid, set) in in_block {
+            for alike in in_block.chunk_by(|a, b| a.1 == b.1) {
+                let set = alike[0].1;
                 let state = *states
                     .entry(set)
                     .or_insert_with(|| block.add_state(mod_seq, sets[set as usize].clone()));
-                block.set(uid, state);
+                alike.iter().for_each(|(uid, _)| block.set(*uid, state));
             }
             block.save(self.txn, self.id, folder, number);
         }

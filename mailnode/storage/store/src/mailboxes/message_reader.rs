@@ -4,13 +4,13 @@ use std::ops::ControlFlow;
 
 pub(crate) use crate::database::columns::uid_of;
 use crate::{
-    FolderId, MailboxId, StoreError, Uid, UidRange,
+    FolderId, MailboxId, ModSeq, StoreError, Uid, UidRange,
     database::{
         records::{self, Message},
         txn::View,
     },
     keys,
-    mailboxes::flag_blocks::Overlay,
+    mailboxes::{flag_blocks::Overlay, flags::FlagSet},
 };
 
 /// From this many UIDs on, a scan is cheaper than point reads.
@@ -118,32 +118,56 @@ impl<'v, V: View> MessageReader<'v, V> {
         ranges: &[UidRange],
         mut take: impl FnMut(Uid, Message) -> bool,
     ) -> Result<Option<Uid>, StoreError> {
-        for &UidRange { first, last } in ranges {
-            let mut declined = None;
-            let mut visit = |uid: Uid, message: Message| -> Flow {
-                if uid <= last && !take(uid, message) {
-                    declined = Some(uid);
-                }
-                Ok(if uid >= last || declined.is_some() {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
-                })
-            };
-            if first != last {
-                let (view, place, overlay) = (self.view, self.place, &mut self.overlay);
-                view.scan_uids(&self.prefix, first.0..=last.0, &mut |uid, value| {
-                    visit(uid, decode(view, overlay, place, uid, value)?)
-                })?;
-            } else if let Some(message) = self.get(first)? {
-                let _ = visit(first, message)?;
-            }
-            if declined.is_some() {
-                return Ok(declined);
-            }
-        }
-        Ok(None)
+        let (view, place, overlay) = (self.view, self.place, &mut self.overlay);
+        records_in(view, &self.prefix, ranges, |uid, value| {
+            Ok(take(uid, decode(view, overlay, place, uid, value)?))
+        })
     }
+
+    /// Like [`MessageReader::in_ranges`], for the MODSEQ and flags only. Records that a block overrides are not
+    /// decoded.
+    pub(crate) fn flags_in_ranges(
+        &mut self,
+        ranges: &[UidRange],
+        mut take: impl FnMut(Uid, ModSeq, &FlagSet) -> bool,
+    ) -> Result<Option<Uid>, StoreError> {
+        let (view, place, overlay) = (self.view, self.place, &mut self.overlay);
+        records_in(view, &self.prefix, ranges, |uid, value| match overlay.get(view, place, uid)? {
+            Some((mod_seq, flags)) => Ok(take(uid, *mod_seq, flags)),
+            None => records::decode(value).map(|message: Message| take(uid, message.mod_seq, &message.flags)),
+        })
+    }
+}
+
+/// Offers the records in `ranges` to `take` until it returns false. Returns the UID that it declined.
+fn records_in(
+    view: &impl View,
+    prefix: &[u8],
+    ranges: &[UidRange],
+    mut take: impl FnMut(Uid, &[u8]) -> Result<bool, StoreError>,
+) -> Result<Option<Uid>, StoreError> {
+    for &UidRange { first, last } in ranges {
+        let mut declined = None;
+        let mut visit = |uid: Uid, value: &[u8]| -> Flow {
+            if uid <= last && !take(uid, value)? {
+                declined = Some(uid);
+            }
+            Ok(if uid >= last || declined.is_some() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        };
+        if first != last {
+            view.scan_uids(prefix, first.0..=last.0, &mut visit)?;
+        } else if let Some(value) = view.get(&[prefix, &first.0.to_be_bytes()].concat())? {
+            let _ = visit(first, &value)?;
+        }
+        if declined.is_some() {
+            return Ok(declined);
+        }
+    }
+    Ok(None)
 }
 
 fn decode(
