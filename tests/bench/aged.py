@@ -54,6 +54,7 @@ from workday import (
     running_cluster,
     server_of,
     summarise,
+    wait_quiet,
 )
 from workday_clients import CURVE, Clients, Server, ok
 
@@ -76,8 +77,8 @@ SAMPLE, SAMPLE_MESSAGES = f"user{len(NAMES)}@example.org", 500
 PEER_BYTES_PER_MESSAGE = 5 << 10
 # Free space that a run needs beside its data.
 RESERVE_BYTES = 16 << 30
-# Nodes that use no more cores than this for so many seconds have finished their background work.
-QUIET_CORES, QUIET_SECONDS, QUIET_TIMEOUT = 0.1, 20, 3600
+# Newly filled nodes that stay quiet for so many seconds have finished their background work.
+QUIET_SECONDS, QUIET_TIMEOUT = 20, 3600
 # For ten times the mail, as multiples of the smaller cluster's figure.
 GOALS = {
     "day: cores": 1.3, "day: p99 of all actions, ms": 1.3, "day: memory, MiB": 1.3,
@@ -87,20 +88,6 @@ GOALS = {
 
 def show_all(figures: Figures) -> Figures:
     return {title: show(f"  {title}", value) for title, value in figures.items()}
-
-
-def cpu_seconds(pids: list[int]) -> float:
-    stats = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids]
-    return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
-
-
-def wait_quiet(pids: list[int]) -> None:
-    for _ in range(QUIET_TIMEOUT // QUIET_SECONDS):
-        before = cpu_seconds(pids)
-        time.sleep(QUIET_SECONDS)
-        if cpu_seconds(pids) - before <= QUIET_CORES * QUIET_SECONDS:
-            return
-    print(f"  the background work has not finished after {QUIET_TIMEOUT} s", flush=True)
 
 
 def new_mail(dev: Dev, users: list[str]) -> None:
@@ -192,7 +179,7 @@ class Run:
     def fill_cluster(self, directory: Path) -> None:
         with running_cluster(directory, self.names) as dev:
             self.fill(server_of(dev))
-            wait_quiet(dev.all("pid"))
+            wait_quiet(dev.all("pid"), QUIET_SECONDS, QUIET_TIMEOUT)
 
     def fill_peer(self, directory: Path) -> None:
         with postfix_and_dovecot(directory, self.names, "mail_fsync = never\n") as server:

@@ -49,6 +49,7 @@ ON_CLUSTER = status=0; export QUORUMAIL_CLUSTER_BIN=$$($(OUT)/cluster bin);
 bench-all: bench ## Every figure of docs/benchmarks.md: more than five hours, 40 GiB of disk, nothing else running
 	$(BENCH) $(PYTHON) tests/bench/failover.py --kills 50 --freezes 20 --handovers 20
 	$(BENCH) $(PYTHON) tests/bench/side_by_side.py
+	$(BENCH) $(PYTHON) tests/bench/throughput.py --quick --system-calls
 	$(BENCH) $(PYTHON) tests/bench/workday.py --nodes 7 --partitions 16 256
 	$(BENCH) $(PYTHON) tests/bench/workday.py --minutes 120 --peer-minutes 2
 	$(BENCH) $(PYTHON) tests/bench/workday.py --system-curves --cold-logins
@@ -67,4 +68,4 @@ bench-all: bench ## Every figure of docs/benchmarks.md: more than five hours, 40
 
 .PHONY: bench-packages
 bench-packages: packages
-	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd restic clamav-milter openssl
+	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd restic clamav-milter openssl linux-perf

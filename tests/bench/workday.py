@@ -13,9 +13,9 @@ mailnodes export. An hour needs up to 20 GiB of disk.
 
 The clients ask for X25519, or for P-256 where Python cannot select that, whichever curve the system prefers. Before the
 clock starts, every user logs in at every address, which fills the login caches, and then once more. Both kinds of login
-are reported apart from the day, with their handshakes. A mailnode caches the result of a password check; Dovecot caches
-the stored hash, and still hashes the password for each login. The last command above turns the choice of the curve and
-the early logins off, and so shows how much of a ratio is due to them."""
+are reported apart from the day, with their handshakes and the background work that follows them. A mailnode caches the
+result of a password check; Dovecot caches the stored hash, and still hashes the password for each login. The last
+command above turns the choice of the curve and the early logins off, to show how much of a ratio is due to them."""
 
 import argparse
 import itertools
@@ -55,6 +55,8 @@ PEER = "Postfix + Dovecot"
 RATES = {"receive": 18, "send": 3.6, "sync": 18, "search": 1.8}
 IDLE_SHARE = 0.25
 MAX_CONCURRENT_ACTIONS = 100
+# Servers that use no more cores than this have finished their background work.
+QUIET_CORES = 0.04
 # A run is reported in periods, to show what grows.
 MIN_PERIODS, MAX_PERIOD_SECONDS = 6, 600
 # The mailnodes' metrics of memory, by the title of their column.
@@ -177,6 +179,25 @@ def memory_mib(roots: list[int]) -> float:
     return kib / 1024
 
 
+def cpu_seconds(roots: list[int]) -> float:
+    """The CPU time of these processes and their descendants, also of those that have ended."""
+    ticks = 0
+    for pid in descendants(roots):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            ticks += sum(map(int, Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]))
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def wait_quiet(roots: list[int], seconds: int = 3, timeout: int = 150) -> None:
+    """Waits until these processes have been nearly idle for `seconds`."""
+    for _ in range(timeout // seconds):
+        before = cpu_seconds(roots)
+        time.sleep(seconds)
+        if cpu_seconds(roots) - before <= QUIET_CORES * seconds:
+            return
+    print(f"  the background work has not finished after {timeout} s", flush=True)
+
+
 def exported_mib(server: Server, metrics: dict[str, str]) -> dict[str, float]:
     """By title, the sum over all nodes of each metric. Those that no node has are left out."""
     sums: dict[str, float] = defaultdict(float)
@@ -191,8 +212,8 @@ def exported_mib(server: Server, metrics: dict[str, str]) -> dict[str, float]:
 
 def sample(server: Server, start: float, at: float) -> Sample:
     time.sleep(max(0, at - time.monotonic()))
-    cpu_seconds = server_cpu_seconds() - time.process_time()
-    return Sample(at - start, cpu_seconds, memory_mib(server.pids), exported_mib(server, MEMORY_METRICS))
+    used = server_cpu_seconds() - time.process_time()
+    return Sample(at - start, used, memory_mib(server.pids), exported_mib(server, MEMORY_METRICS))
 
 
 def cores(first: Sample, last: Sample) -> float:
@@ -242,6 +263,8 @@ def log_in_all(clients: Clients, title: str, addresses: list[str]) -> str:
         start = time.monotonic()
         with clients.imap(user, address):
             seconds.append(time.monotonic() - start)
+    # A mailnode records a first login in the background. That is a cost of the login, not of the day.
+    wait_quiet(clients.server.pids)
     cpu_ms = (server_cpu_seconds() - time.process_time() - cpu_before) * 1000 / len(seconds)
     return f"{title:15}{percentiles(seconds):>15}{cpu_ms:15.1f} ms of CPU each"
 
