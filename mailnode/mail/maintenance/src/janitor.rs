@@ -31,6 +31,8 @@ const UPLOAD_MILLIS: i64 = 60 * 60 * 1000;
 const LOOK_AT_DELETED: [Duration; 2] = [LOOK, Duration::from_secs(300)];
 /// Between two looks for old bounces: each reads all that is remembered of addresses of lists.
 const LOOK_AT_BOUNCES: Duration = Duration::from_secs(3600);
+/// Between two looks for old chunks: each passes over all that were taken since the index was last compacted.
+const LOOK_AT_CHUNKS: Duration = Duration::from_secs(600);
 /// Between two attempts to finish a purge that waits for the queue: each reads all queues.
 const QUEUE_INTERVAL: Duration = Duration::from_secs(60);
 /// For each step.
@@ -44,7 +46,7 @@ const LATE_MILLIS: i64 = (HELD_DAYS + 1) * 24 * 60 * 60 * 1000;
 /// Runs until cancelled. Deleted messages are kept for as long as `keep`.
 pub async fn run(groups: Arc<Groups>, keep: Duration, metrics: DeletedMailMetrics, stop: CancellationToken) {
     let between = (keep / 10).clamp(LOOK_AT_DELETED[0], LOOK_AT_DELETED[1]);
-    let (mut next_look, mut next_bounces) = (Instant::now(), Instant::now());
+    let [mut next_look, mut next_bounces, mut next_chunks] = [Instant::now(); 3];
     let mut postponed = HashMap::new();
     while stop.run_until_cancelled(poll_pause(LOOK)).await.is_some() {
         copy_legal_holds(&groups).await;
@@ -52,7 +54,10 @@ pub async fn run(groups: Arc<Groups>, keep: Duration, metrics: DeletedMailMetric
             purge_due(&groups, &mut postponed).await;
             forget_lists(&groups).await;
         }
-        drop_chunks(&groups).await;
+        if Instant::now() >= next_chunks {
+            let all = drop_chunks(&groups).await;
+            next_chunks = Instant::now() + if all { LOOK_AT_CHUNKS } else { Duration::ZERO };
+        }
         if Instant::now() >= next_look {
             report_dropped_early(&groups, &metrics);
             let all = drop_deleted(&groups, keep).await;
@@ -184,19 +189,22 @@ async fn forget_bounces(groups: &Groups) -> bool {
     all
 }
 
-/// Drops chunks that were not taken. Nothing is proposed where there are none, so that idle partitions stay quiet.
-async fn drop_chunks(groups: &Groups) {
-    let Some(now) = groups.expiry_time() else { return };
+/// Drops chunks that were not taken, and returns whether there were none. Nothing is proposed then, so that idle
+/// partitions stay quiet.
+async fn drop_chunks(groups: &Groups) -> bool {
+    let Some(now) = groups.expiry_time() else { return false };
     let before = now.plus_millis(-UPLOAD_MILLIS);
     let is_stale =
         move |store: &Store, group: GroupId| store.has_uploads_before(group.0, before).unwrap_or(false);
-    for group in led_partitions(groups, is_stale).await {
+    let stale = led_partitions(groups, is_stale).await;
+    for &group in &stale {
         let op = Op::DropChunks(before);
         match groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await {
             Ok(_) => tracing::info!(group = group.0, "dropped chunks of incomplete messages"),
             Err(error) => tracing::warn!(group = group.0, %error, "old chunks could not be dropped"),
         }
     }
+    stale.is_empty()
 }
 
 /// Proposes a command again and again until all is gone.
