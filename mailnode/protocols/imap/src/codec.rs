@@ -193,6 +193,17 @@ impl Framer {
         }
     }
 
+    /// Between two commands: takes the next one if it is a single line that has arrived, and `accept` returns something
+    /// for it. Otherwise the buffer stays as it is.
+    pub(crate) fn next_command_if<T>(&mut self, accept: impl FnOnce(&Bytes) -> Option<T>) -> Option<T> {
+        let end = find_lf(&self.buffer).filter(|at| *at < self.max_command())? + 1;
+        let line = strip_crlf(&self.buffer[..end]).filter(|line| literal(line).is_none())?;
+        let accepted = accept(&Bytes::copy_from_slice(line))?;
+        self.buffer.advance(end);
+        self.reset();
+        Some(accepted)
+    }
+
     /// Makes the next input the line that follows a literal of APPEND or REPLACE.
     pub(crate) fn continue_append(&mut self) {
         self.in_append = true;

@@ -30,6 +30,7 @@ mod search;
 mod selecting;
 mod sort;
 mod store;
+mod store_together;
 mod streaming;
 mod upload;
 
@@ -233,7 +234,10 @@ impl Session {
                 None => match self.parse(&frame) {
                     Ok(tagged) => {
                         self.is_xlist = codec::is_command(&frame, "XLIST");
-                        self.tagged(tagged).await?
+                        match self.take_like_stores(&tagged) {
+                            Some(stores) => Box::pin(self.store_together(stores)).await?,
+                            None => self.tagged(tagged).await?,
+                        }
                     }
                     Err(parse::Rejected { tag: Some(tag), why })
                         if self.mailbox.is_some() && parse::is_invalid_name(why) =>

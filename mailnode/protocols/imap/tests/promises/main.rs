@@ -7,5 +7,6 @@ mod clients;
 mod compress;
 mod recent;
 mod session;
+mod store_together;
 mod testkit;
 mod tls;

@@ -64,6 +64,9 @@ pub struct Store {
     pub body_calls: AtomicUsize,
     /// How often messages were asked for, with octets or without.
     pub list_calls: AtomicUsize,
+    pub store_calls: AtomicUsize,
+    /// A change of flags that includes this UID is refused.
+    pub unchangeable: Mutex<Option<u32>>,
     /// Copies that are made before further ones are refused.
     pub copies_left: AtomicUsize,
     /// UIDs of which the octets cannot be read, in any folder.
@@ -83,6 +86,8 @@ impl Memory {
             largest_answer: AtomicUsize::new(0),
             body_calls: AtomicUsize::new(0),
             list_calls: AtomicUsize::new(0),
+            store_calls: AtomicUsize::new(0),
+            unchangeable: Mutex::default(),
             copies_left: AtomicUsize::new(usize::MAX),
             unreadable: Mutex::default(),
             forget: false.into(),
@@ -381,6 +386,10 @@ impl Mailbox for Store {
         flags: Flags,
         unchanged_since: Option<u64>,
     ) -> Result<Stored, Failure> {
+        self.store_calls.fetch_add(1, Ordering::SeqCst);
+        if self.unchangeable.lock().unwrap().is_some_and(|uid| uids.contains(&uid)) {
+            return Err(Failure::Cannot("too many keywords".to_owned()));
+        }
         let outcome = self.by_id(folder, |_, kept| {
             let mut stored = Stored::default();
             let next = kept.mod_seq + 1;
