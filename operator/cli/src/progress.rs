@@ -51,6 +51,8 @@ impl Bar {
         if !*is_shown && self.begun.elapsed() >= AFTER && io::stderr().is_terminal() {
             *is_shown = true;
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
+            // The clock goes on during a long step.
+            self.bar.enable_steady_tick(LOOK);
         }
         self.bar.set_length(total.max(done));
         self.bar.set_position(done);

@@ -67,7 +67,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &VerifyArgs) -> R
     };
     bar.clear();
     let verified = verified.map_err(unknown)?;
-    output::print(format, &verified, |verified| describe(verified, options.repository.is_some()))?;
+    output::print(format, &verified, |verified| describe(verified, &options))?;
     if let Some(reason) = &verified.not_recorded {
         eprintln!("warning: the result was not recorded, so the cluster's status does not show it: {reason}");
     }
@@ -142,7 +142,7 @@ fn table(copies: &[CopyProof]) -> String {
     output::table(["COPY", "RESULT", "PROVEN UNTIL", "FULLY READ"], rows)
 }
 
-fn describe(verified: &Verified, has_repository: bool) -> String {
+fn describe(verified: &Verified, options: &VerifyOptions) -> String {
     let mut text = table(&verified.copies);
     // Writing to a string cannot fail.
     for proof in &verified.copies {
@@ -166,10 +166,20 @@ fn describe(verified: &Verified, has_repository: bool) -> String {
     let is_absent = |copy: &CopyKind| verified.copies.iter().all(|proof| proof.copy != *copy);
     let absent: Vec<_> =
         [CopyKind::Archive, CopyKind::Standby].into_iter().filter(is_absent).map(CopyKind::name).collect();
-    if !has_repository {
+    if options.repository.is_none() {
         text += "\nbackups, the archive and standbys were not compared; add --from or --policy";
     } else if !absent.is_empty() {
         let _ = write!(text, "\nthis repository has no running {} to compare", absent.join(" and no "));
+    }
+    if options.full && verified.result == Verdict::Equal && verified.unfinished.is_empty() {
+        let earlier = |proof: &CopyProof| proof.fully_read_at.filter(|at| *at < proof.checked_at);
+        if let Some(began) = verified.copies.iter().filter_map(earlier).min() {
+            let _ = write!(
+                text,
+                "\nnote: this finished the full verification that began at {began:.0}, and read only what that had \
+                 left; repeat the command to read everything"
+            );
+        }
     }
     for reading in &verified.unfinished {
         let _ = write!(text, "\nnote: {reading}");

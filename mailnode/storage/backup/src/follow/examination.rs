@@ -17,7 +17,7 @@ use super::{Cut, Follower, Reload, runs};
 use crate::{
     BaseReader, Lease, Manifest, PackId, Repository, RepositoryError,
     background::blocking,
-    format::{BodyRun, RUN_BODIES},
+    format::{BodyRun, GroupRoot, RUN_BODIES, decode},
     objects::Listed,
     seal::Kind,
     take_remote::BATCH_BYTES,
@@ -199,6 +199,26 @@ impl Examination {
         Ok(())
     }
 
+    /// Reads the records of a group without their redundant copies, which hide damage from [`Examination::load`].
+    /// Returns the damaged packs, and marks them so that the next backup uploads their content again.
+    pub async fn check_records(&self, group: u32) -> Result<BTreeSet<PackId>, RepositoryError> {
+        let mut damaged = BTreeSet::new();
+        let Some(root) = self.backup.group(group).and_then(|copy| copy.root) else { return Ok(damaged) };
+        let plain = self.repository.read_blob(Kind::Root, &root).await?;
+        let table: GroupRoot = decode(&root.pack.object(), &plain)?;
+        let chunks = table.chunks.iter().map(|chunk| (Kind::Chunk, chunk.hash, chunk.at));
+        let runs = table.runs.iter().map(|run| (Kind::Run, run.hash, run.at));
+        let blobs = chunks.chain(runs).filter_map(|(kind, hash, at)| Some((kind, table.blob(hash, at)?)));
+        for (kind, blob) in blobs.chain([(Kind::Root, root)]).collect::<Vec<_>>() {
+            match self.repository.read_at(kind, &blob).await {
+                Err(error) if error.is_damage() => damaged.extend([blob.pack]),
+                read => drop(read?),
+            }
+        }
+        self.mark(&damaged).await?;
+        Ok(damaged)
+    }
+
     /// See [`BaseReader::find_body`].
     pub async fn body(&self, group: u32, id: BodyId) -> Result<Option<Bytes>, RepositoryError> {
         self.reader.find_body(&self.backup, group, id).await
@@ -240,7 +260,11 @@ impl Examination {
                 }
             }
         }
-        for pack in damaged.into_iter().filter(|pack| !self.damaged.contains(pack)).collect::<Vec<_>>() {
+        self.mark(&damaged).await
+    }
+
+    async fn mark(&self, damaged: &BTreeSet<PackId>) -> Result<(), RepositoryError> {
+        for pack in damaged.iter().filter(|pack| !self.damaged.contains(pack)).collect::<Vec<_>>() {
             self.repository.0.objects.put(&format!("damaged/{pack}"), Bytes::new()).await?;
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! A backup never takes a body for another one with the same id, and an examination finds one that did.
 
-use quorumail_backup::{Lineage, Origin, follow::BodyFindings};
+use quorumail_backup::{Lineage, Manifest, Origin, follow::BodyFindings};
 use quorumail_store::{ACCOUNTS_LEVEL, BodyId, HISTORY_LEVEL, Timestamp, hash_body};
 
 use crate::world::*;
@@ -50,6 +50,24 @@ async fn an_examination_reads_what_is_new_or_unchecked_and_names_wrong_and_lost_
             .unwrap();
         assert_eq!(check(1, i64::MAX).await, (true, 0));
     }
+}
+
+#[tokio::test]
+async fn an_examination_finds_corrupt_records_that_have_an_intact_copy_and_the_next_backup_replaces_them() {
+    let (place, node) = (Place::new(), Node::with_mail());
+    let repository = place.open().await;
+    let check = async |backup: &Manifest| {
+        repository.examine(backup.clone(), 1).await.unwrap().check_records(GROUP).await.unwrap()
+    };
+    let backup = node.back_up(&repository, None).await;
+    assert!(check(&backup).await.is_empty());
+    let root = backup.group(GROUP).unwrap().root.unwrap();
+    let pack = place.objects("packs").into_iter().find(|path| path.ends_with(root.pack.to_string()));
+
+    flip(&pack.unwrap(), |_| root.offset as usize + 20);
+
+    assert_eq!(check(&backup).await, [root.pack].into());
+    assert!(check(&node.back_up(&repository, Some(&backup)).await).await.is_empty());
 }
 
 #[tokio::test]

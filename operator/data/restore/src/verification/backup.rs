@@ -292,6 +292,14 @@ impl<'a> Backups<'a> {
         let dir = scratch
             .map_err(|error| Failure::Other(format!("failed to create a temporary directory: {error}")))?;
         let store = examination.load(group, dir.path().join("index")).await?;
+        if self.run.options.full {
+            for pack in examination.check_records(group).await? {
+                let text = format!(
+                    "records in pack {pack} are corrupt, but their redundant copy is intact; the next backup replaces them"
+                );
+                self.backup.add(Verdict::Equal, Some(group), text);
+            }
+        }
         let bad = self.compare_bodies(examination, &store, (group, reference.node)).await?;
         let history = blocking(&store, move |store| store.history(group)).await?;
         let current =

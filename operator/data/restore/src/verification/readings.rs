@@ -115,7 +115,7 @@ impl Readings {
     pub(super) fn begin(&self, mut reading: Reading, previous: &[CopyProof]) -> i64 {
         let key = reading.progress.key();
         let stored = self.stored.iter().flatten().find(|stored| stored.progress.key() == key);
-        if let Some(stored) = stored {
+        if let Some(stored) = stored.filter(|stored| self.may_continue(&stored.progress)) {
             reading.resume(stored, previous);
         }
         let (copy, newest_pack) = (reading.progress.copy, reading.newest_pack);
@@ -127,6 +127,19 @@ impl Readings {
         };
         self.state.lock().open.insert(copy, open);
         newest_pack
+    }
+
+    /// A finished reading is kept only for the sake of the other copy's. Without that, the caller wants a new one.
+    fn may_continue(&self, stored: &ReadingProgress) -> bool {
+        let is_of_replicas = |other: &Reading| {
+            other.progress.copy == CopyKind::Replicas && other.progress.is_full == stored.is_full
+        };
+        stored.groups_read < stored.groups
+            || match stored.copy {
+                // The backup's reading begins first.
+                CopyKind::Replicas => self.state.lock().open.values().any(|open| open.is_stored),
+                _ => self.stored.iter().flatten().any(is_of_replicas),
+            }
     }
 
     /// The lowest body id that has yet to be read.
@@ -152,6 +165,7 @@ impl Readings {
             open.finished.insert(group);
             let finished = u32::try_from(open.finished.len()).unwrap_or(u32::MAX);
             open.reading.progress.groups_read = open.reading.progress.groups_read.max(finished);
+            open.is_changed = true;
         }
     }
 
@@ -292,6 +306,31 @@ mod tests {
         assert_eq!(next.last_records(true), (vec![(full(REPLICAS, began).progress.key(), None)], Vec::new()));
         next.begin(full(CopyKind::Backup, began + hour), &[]);
         assert_eq!(next.last_records(true).1.len(), 2, "the backup is not finished");
+    }
+
+    #[test]
+    fn a_finished_reading_is_continued_only_together_with_that_of_the_other_copy() {
+        let (began, backup) = (Timestamp::now(), CopyKind::Backup);
+        for (finished, other) in [(REPLICAS, backup), (backup, REPLICAS)] {
+            let first = Readings::new(Some(Vec::new()), None);
+            for copy in [backup, REPLICAS] {
+                first.begin(full(copy, began), &[]);
+                first.advance(copy, 0, 0, 40);
+            }
+            (0..2).for_each(|group| first.finish_group(finished, group));
+            let records = first.records(true);
+            let cursor = |copies: &[CopyKind]| {
+                let is_kept = |key: &str| copies.iter().any(|copy| full(*copy, began).progress.key() == key);
+                let kept =
+                    records.iter().filter(|(key, _)| is_kept(key)).filter_map(|record| record.1.clone());
+                let next = Readings::new(Some(kept.collect()), None);
+                for copy in [backup, REPLICAS].into_iter().filter(|copy| copies.contains(copy)) {
+                    next.begin(full(copy, began), &[]);
+                }
+                next.cursor(finished, 0, 0)
+            };
+            assert_eq!([cursor(&[finished, other]), cursor(&[finished])], [40, 0], "{finished:?}");
+        }
     }
 
     #[test]
