@@ -147,6 +147,9 @@ def test_no_edit_of_the_files_loses_an_account_or_gives_its_mail_to_another(dev,
         purge(dev, c)
         assert repository.run("restore", "--mailbox", name, "--in-place", dev=dev)["problems"] == []
         assert (inbox(dev, c), inbox(dev, a)) == ([of_a], [])
+    apply(dev, "newcomer.yaml", mailbox("d@example.org", aliases=["e@example.org"]))
+    repository.backup(dev)
+    assert "alias of d@example.org" in repository.run("restore", "--mailbox", "e@example.org", dev=dev, fails=True)
 
 
 def test_a_refused_rename_still_applies_suspensions_and_passwords(dev):

@@ -65,6 +65,7 @@ mod support_bundle;
 mod ticket;
 mod trace;
 mod undelete;
+mod unfinished_restore;
 mod unused;
 mod verify;
 mod volume;

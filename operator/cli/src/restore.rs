@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use jiff::{civil::DateTime, tz::TimeZone};
-use quorumail_backup::{BackupId, Repository};
+use quorumail_backup::{BackupId, Repository, RepositoryConfig};
+use quorumail_client::admin::AdminClient;
 use quorumail_restore::restore::{
     self, Chosen, RestoreError, RestoreProgress, RestoreRequest, Restored, Scope, Until, Which,
     files::{Files, restore_to_files},
@@ -17,6 +18,7 @@ use crate::{
     output::{self, Format},
     progress::Bar,
     repository::FromArgs,
+    unfinished_restore::UnfinishedRestore,
 };
 
 /// Brings mail back from a backup: all of it, a domain, a mailbox or a folder, into a mail service or into files. What is
@@ -99,7 +101,23 @@ pub(super) async fn run(target: &Target, format: Format, args: &RestoreArgs) -> 
     let mut request = args.request();
     request.keep_owners = target.dev.is_none();
     // Chosen first: the name of the folder that mail comes under is made of it.
-    let chosen = restore::choose(&config, &request).await?;
+    let mut chosen = restore::choose(&config, &request).await?;
+    let destination = match args.files() {
+        Some(files) => Destination::Files(files),
+        None => Destination::Cluster(target.connect().await?),
+    };
+    let unfinished = match &destination {
+        Destination::Cluster(admin) => {
+            Some(UnfinishedRestore::new(admin, &config.location.to_string(), &request, args.in_place))
+        }
+        Destination::Files(_) => None,
+    };
+    if let Some(unfinished) = &unfinished {
+        if request.which == Which::Latest {
+            chosen = continued(unfinished, &config, &request, chosen).await?;
+        }
+        unfinished.begin(chosen.backup.to_string()).await;
+    }
     let manifest = Repository::open(config.clone()).await?.manifest(&chosen.backup).await?;
     if crate::verify::is_unprovable(&manifest.version) {
         eprint!("{}", crate::verify::unprovable_warning(&[manifest.id.to_string()]));
@@ -114,16 +132,60 @@ pub(super) async fn run(target: &Target, format: Format, args: &RestoreArgs) -> 
         );
         bar.set(now.bytes, now.total_bytes, message);
     };
-    let restored = match args.files() {
-        Some(files) => restore_to_files(&config, &request, &files, &show).await,
-        None => restore::restore(&target.connect().await?, &config, &request, &show).await,
+    let restored = match &destination {
+        Destination::Files(files) => restore_to_files(&config, &request, files, &show).await,
+        Destination::Cluster(admin) => restore::restore(admin, &config, &request, &show).await,
     };
     bar.clear();
+    if let Some(unfinished) = unfinished.filter(|_| !restored.as_ref().is_err_and(is_interruption)) {
+        unfinished.end().await;
+    }
     let restored = Restored { skipped: chosen.skipped, ..restored? };
     output::print(format, &restored, text)?;
     match restored.problem_count {
         0 => Ok(()),
-        count => Err(Failure::Failed(format!("{count} items could not be restored; see above"))),
+        count => Err(Failure::Failed(format!(
+            "{count} items could not be restored; see above. To repeat it with the same backup, add --backup {}",
+            chosen.backup
+        ))),
+    }
+}
+
+enum Destination {
+    Cluster(AdminClient),
+    Files(Files),
+}
+
+/// The choice of an earlier run of this command that was interrupted, or else `newest`.
+async fn continued(
+    unfinished: &UnfinishedRestore<'_>,
+    config: &RepositoryConfig,
+    request: &RestoreRequest,
+    newest: Chosen,
+) -> Result<Chosen, Failure> {
+    let Some(backup) = unfinished.backup().await.filter(|backup| *backup != newest.backup.to_string()) else {
+        return Ok(newest);
+    };
+    let earlier = RestoreRequest { which: Which::Backup(backup.clone()), ..request.clone() };
+    let advice = format!("for the newest backup instead, add --backup {}", newest.backup);
+    match restore::choose(config, &earlier).await {
+        Ok(chosen) => {
+            eprintln!("note: continuing the interrupted restore from backup {backup}; {advice}");
+            Ok(chosen)
+        }
+        Err(error) => Err(Failure::Failed(format!(
+            "the interrupted restore from backup {backup} cannot be continued: {error}; {advice}"
+        ))),
+    }
+}
+
+/// Whether the same backup may yet be restored. After any other error, a newer one may be what the user needs.
+fn is_interruption(error: &RestoreError) -> bool {
+    match error {
+        RestoreError::Repository(error) => !error.is_damage(),
+        error => {
+            matches!(error, RestoreError::Admin(_) | RestoreError::Unreadable(_) | RestoreError::Io { .. })
+        }
     }
 }
 

@@ -176,7 +176,11 @@ pub(super) fn parts(
                 .mailboxes()
                 .into_iter()
                 .find(|record| record.address.to_string().eq_ignore_ascii_case(address));
-            vec![found.ok_or_else(|| not_there(format!("mailbox {address}")))?]
+            let missing = || match address.parse().ok().and_then(|address| directory.owner(&address)) {
+                Some(owner) => format!("mailbox {address}; in it, that is an alias of {}", owner.address),
+                None => format!("mailbox {address}"),
+            };
+            vec![found.ok_or_else(|| not_there(missing()))?]
         }
     };
     let is_wanted = |record: &ListRecord| match &request.scope {
