@@ -55,8 +55,8 @@ PEER = "Postfix + Dovecot"
 RATES = {"receive": 18, "send": 3.6, "sync": 18, "search": 1.8}
 IDLE_SHARE = 0.25
 MAX_CONCURRENT_ACTIONS = 100
-# Servers that use no more cores than this have finished their background work.
-QUIET_CORES = 0.04
+# Servers that each use no more cores than this have finished their background work.
+QUIET_CORES = 0.025
 # A run is reported in periods, to show what grows.
 MIN_PERIODS, MAX_PERIOD_SECONDS = 6, 600
 # The mailnodes' metrics of memory, by the title of their column.
@@ -193,7 +193,7 @@ def wait_quiet(roots: list[int], seconds: int = 3, timeout: int = 150) -> None:
     for _ in range(timeout // seconds):
         before = cpu_seconds(roots)
         time.sleep(seconds)
-        if cpu_seconds(roots) - before <= QUIET_CORES * seconds:
+        if cpu_seconds(roots) - before <= QUIET_CORES * len(roots) * seconds:
             return
     print(f"  the background work has not finished after {timeout} s", flush=True)
 
