@@ -17,6 +17,7 @@ const PREFIX: &str = "unfinished_restore/";
 const MAX_RECORDS: u32 = 100;
 /// After this time, the same command means a new restore.
 const EXPIRY: SignedDuration = SignedDuration::from_hours(7 * 24);
+const ADVICE: &str = "this run uses the newest backup, so add --backup ID to continue with another";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -25,7 +26,7 @@ struct Record {
     began_at: Timestamp,
 }
 
-/// The record of one command. Failures are only logged, because a restore must not depend on it.
+/// The record of one command. Failures are only warnings, because a restore must not depend on it.
 pub(super) struct UnfinishedRestore<'a> {
     admin: &'a AdminClient,
     key: String,
@@ -48,11 +49,17 @@ impl<'a> UnfinishedRestore<'a> {
     pub(super) async fn backup(&self) -> Option<String> {
         let scan = Scan { prefix: PREFIX.to_owned(), limit: MAX_RECORDS, ..Scan::default() };
         let page = self.admin.read_records(SPACE, Query::Scan(scan)).await;
-        let page =
-            page.inspect_err(|error| tracing::info!(%error, "failed to look for an interrupted restore"));
+        let page = page.inspect_err(|error| {
+            eprintln!("warning: failed to look for an interrupted restore: {error}; {ADVICE}")
+        });
         let mut found = None;
         for stored in page.ok()?.records {
-            let Ok(record) = serde_json::from_slice::<Record>(&stored.value) else { continue };
+            let Ok(record) = serde_json::from_slice::<Record>(&stored.value) else {
+                if stored.key == self.key {
+                    eprintln!("warning: the record of an interrupted restore is unreadable; {ADVICE}");
+                }
+                continue;
+            };
             if Timestamp::now().duration_since(record.began_at) >= EXPIRY {
                 self.write(stored.key, None).await;
             } else if stored.key == self.key {
@@ -74,7 +81,7 @@ impl<'a> UnfinishedRestore<'a> {
     async fn write(&self, key: String, value: Option<Vec<u8>>) {
         let write = Write { key, value, version: 0 };
         if let Err(error) = self.admin.commit_records(SPACE, Vec::new(), vec![write]).await {
-            tracing::info!(%error, "failed to store which backup the restore reads");
+            eprintln!("warning: failed to record the restore: {error}; if you repeat it, add --backup ID");
         }
     }
 }
