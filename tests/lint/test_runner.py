@@ -33,6 +33,8 @@ def test_a_failure_is_reported_with_its_cause_and_the_other_tests_still_run(tmp_
     assert run(tmp_path, {"bad": script, "good": "echo it ran"}) == (1, {"bad": "failed", "good": "passed"})
     output = capsys.readouterr().out
     assert cause in output and output.endswith("FAILED group bad\n1 passed, 1 failed\n")
+    summary = reports.failures(reports.read(tmp_path))
+    assert "group bad" in summary and cause in summary and "good" not in summary
 
 
 def test_a_test_that_hangs_is_killed(tmp_path, capsys):

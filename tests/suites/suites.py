@@ -178,7 +178,7 @@ def write(output: bytes) -> None:
 
 
 def summarise(timings: list[Timing], seconds: float, is_complete: bool, note: str) -> bool:
-    """Prints the slowest tests, the stages and the counts. Returns whether everything passed."""
+    """Prints the slowest tests, the failures, the stages and the counts. Returns whether everything passed."""
     results = reports.read(OUT / "reports")
     total = Timing("total", seconds, sum(timing.cpu_seconds for timing in timings), "")
     table = "\n".join([f"{'stage':22} {'wall':>6} {'CPU':>6}", *map(str, [*timings, total])])
@@ -186,7 +186,8 @@ def summarise(timings: list[Timing], seconds: float, is_complete: bool, note: st
     failed = [timing.stage for timing in timings if timing.note.startswith("FAILED")]
     verdict = f"Failed: {', '.join(failed)}. The output of each stage is in {OUT / 'logs'}." if failed else ""
     verdict = verdict or ("" if is_complete else "Interrupted: not all stages ran.")
-    parts = [reports.slowest(results), table, note, reports.counts(results) if results else "", verdict]
+    counts = reports.counts(results) if results else ""
+    parts = [reports.slowest(results), reports.failures(results), table, note, counts, verdict]
     print("".join(f"\n{part}\n" for part in parts if part), end="")
     return is_complete and not failed
 
