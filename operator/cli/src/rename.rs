@@ -98,15 +98,14 @@ async fn is_done(client: &AdminClient, from: &str, to: &str) -> Result<bool, Fai
 
 /// Returns the revision of the entry, or the reason why the rename would be refused.
 fn check<'a>(listing: &'a Listing, from: &str, to: &str) -> Result<&'a str, String> {
-    if let Some(why) = kept_account(listing, to) {
-        return Err(why);
-    }
+    // Checked last, because a name that is in use does not become free when a grace period ends.
+    let unless_reserved = |revision: &'a str| kept_account(listing, to).map_or(Ok(revision), Err);
     if !from.contains('@') {
         let entry = listing.domains.get(from).ok_or_else(|| format!("there is no domain {from}"))?;
         if listing.domains.contains_key(to) || listing.aliases.get(to).is_some_and(|own| own != from) {
             return Err(format!("domain {to} is already in use"));
         }
-        return Ok(&entry.revision);
+        return unless_reserved(&entry.revision);
     }
     let entry = listing.mailboxes.get(from).ok_or_else(|| format!("there is no mailbox {from}"))?;
     let domain = domain_of(to);
@@ -126,7 +125,7 @@ fn check<'a>(listing: &'a Listing, from: &str, to: &str) -> Result<&'a str, Stri
     } else if listing.lists.contains_key(to) || listing.aliases.contains_key(to) {
         Err(format!("{to} is already in use by a mailing list"))
     } else {
-        Ok(&entry.revision)
+        unless_reserved(&entry.revision)
     }
 }
 
