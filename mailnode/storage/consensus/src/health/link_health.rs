@@ -72,6 +72,12 @@ impl LinkHealth {
         *streak = streak.after(outcome);
     }
 
+    /// Forgets the failures so far, because a connection has opened where others could not. DNS names a new pod seconds
+    /// after it has started; a probe that still waits for the name must not break the link of a node that is now ready.
+    pub(crate) fn became_reachable(&self) {
+        self.streaks.lock().iter_mut().for_each(|streak| streak.failures = 0);
+    }
+
     /// The smallest probes that fail, if the link is broken.
     pub(crate) fn broken(&self) -> Option<ProbeSize> {
         let streaks = *self.streaks.lock();
@@ -120,6 +126,19 @@ mod tests {
         assert!(is_broken_after(&[Failed, Failed, Failed]));
         assert!(is_broken_after(&[Failed, Failed, Failed, Answered, Answered, Failed, Answered, Answered]));
         assert!(!is_broken_after(&[Failed, Failed, Failed, Answered, Answered, Answered]));
+    }
+
+    #[test]
+    fn failures_from_before_a_peer_became_reachable_do_not_break_its_link() {
+        let health = LinkHealth::default();
+        let fail = |times| (0..times).for_each(|_| health.record(ProbeSize::Large, Failed));
+        fail(2);
+        health.became_reachable();
+        fail(2);
+        assert_eq!(health.broken(), None);
+        fail(1);
+        health.became_reachable();
+        assert_eq!(health.broken(), Some(ProbeSize::Large), "only answers repair a link");
     }
 
     #[test]

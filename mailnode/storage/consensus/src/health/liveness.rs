@@ -47,8 +47,13 @@ pub(crate) async fn keep(core: Arc<Core>, incarnation: u64, link: Arc<Link>) {
     let peer = link.peer.id;
     // Whether the peer was alive at the last conclusive attempt.
     let mut present = false;
+    let mut was_unreachable = false;
     loop {
-        match open(&core, incarnation, &link).await {
+        let attempt = open(&core, incarnation, &link).await;
+        if std::mem::replace(&mut was_unreachable, attempt.is_err()) && attempt.is_ok() {
+            link.health.became_reachable();
+        }
+        match attempt {
             Ok((frames, echoes, pulses)) => {
                 present = true;
                 let opened = Instant::now();
