@@ -14,10 +14,10 @@ use crate::mounted::Mounted;
 const TICK_INTERVAL: Duration = Duration::from_secs(2);
 /// The bounds of the time between two checks. The longest is below the window of the alert `RemoteBodiesDamaged`.
 const CHECK_INTERVALS: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(1800));
-/// Replaces the shortest while there is a problem.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Within these bounds, a check is followed by a pause this many times as long. It lists all packs of the repository.
 const PAUSE_FACTOR: u32 = 300;
+/// The shortest time and the factor while there is a problem, because whoever repairs it waits for the next check.
+const RECHECK: (Duration, u32) = (Duration::from_secs(5), 20);
 
 /// Never returns.
 pub(super) async fn watch(health: Arc<Health>, store: Store, mounted: Mounted) {
@@ -56,8 +56,9 @@ pub(super) async fn watch(health: Arc<Health>, store: Store, mounted: Mounted) {
             }
             Err(error) => health.set_lost(Some(error.into())),
         }
-        let shortest = if health.problem().is_some() { RECHECK_INTERVAL } else { CHECK_INTERVALS.0 };
-        let pause = (took * PAUSE_FACTOR).clamp(shortest, CHECK_INTERVALS.1);
+        let (shortest, factor) =
+            if health.problem().is_some() { RECHECK } else { (CHECK_INTERVALS.0, PAUSE_FACTOR) };
+        let pause = (took * factor).clamp(shortest, CHECK_INTERVALS.1);
         (checked, due) = (bases, Instant::now() + pause);
     }
 }
