@@ -65,7 +65,8 @@ mod tests {
     #[test]
     fn every_target_accepts_its_seeds_and_refuses_garbage() {
         for (name, target) in TARGETS {
-            let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds").join(name);
+            // Relative to the package, because checkouts can share one build.
+            let directory = Path::new("seeds").join(name);
             let seeds: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
             assert!(!seeds.is_empty(), "{name}");
             for seed in seeds {
