@@ -13,7 +13,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   # Unlike minAvailable, this allows a drain even if the Deployment is scaled to one replica.
@@ -35,7 +35,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: quorumail/templates/test.yaml
@@ -10934,7 +10934,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # User-managed resources. The operator adds finalizers and writes status; it creates and deletes only the kinds named
@@ -11082,7 +11082,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [""]
@@ -11129,7 +11129,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -11146,7 +11146,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
@@ -11163,7 +11163,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [quorumail.io]
@@ -11179,7 +11179,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
@@ -11196,7 +11196,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -11216,7 +11216,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -11256,7 +11256,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -11297,7 +11297,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -11337,7 +11337,7 @@ metadata:
     app.kubernetes.io/name: quorumail
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: quorumail
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -11352,7 +11352,7 @@ spec:
         app.kubernetes.io/name: quorumail
         app.kubernetes.io/component: operator
         app.kubernetes.io/instance: quorumail
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         app.kubernetes.io/managed-by: Helm
     spec:
       serviceAccountName: quorumail-operator
@@ -11364,7 +11364,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: quorumail/quorumail:0.5.0
+          image: quorumail/quorumail:0.6.0
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/operator]
           env:
@@ -11373,10 +11373,10 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: MAILNODE_IMAGE
-              value: quorumail/quorumail:0.5.0
+              value: quorumail/quorumail:0.6.0
             # While MAILNODE_IMAGE equals this, the mailnodes get the image of this container.
             - name: CHART_IMAGE
-              value: quorumail/quorumail:0.5.0
+              value: quorumail/quorumail:0.6.0
             - name: IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: WATCH_NAMESPACE
