@@ -74,7 +74,7 @@ pub(super) enum Stage {
     TakingOver,
     #[default]
     Active,
-    /// The volume belongs to a history that a recovery has ended.
+    /// The volume belongs to a history that a recovery or a fork has ended.
     Replaced,
 }
 
@@ -93,6 +93,9 @@ pub(super) struct State {
     /// The last recorded UID that was not this volume's at a start. The operator may overwrite the file afterwards.
     #[serde(default)]
     pub(super) other_uid: Option<String>,
+    /// The groups whose history went on without this volume's last entries. Empty if a recovery has replaced it.
+    #[serde(default)]
+    pub(super) forked: Vec<u32>,
 }
 
 impl State {
