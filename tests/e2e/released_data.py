@@ -2,7 +2,8 @@
 
 write_released_data.py writes the files in `samples/`, and test_released_data.py reads them. This is the part that all
 samples have, and none of it expires. released_features.py adds the records of format level 3, released_level4.py and
-released_takeover.py those of level 4, and released_level5.py and released_fork.py those of level 5.
+released_takeover.py those of level 4, released_level5.py and released_fork.py those of level 5, and
+released_level6.py and released_unfinished.py those of level 6.
 """
 
 import hashlib
@@ -144,7 +145,7 @@ def repository(directory: Path) -> Directory:
 
 
 def unpack(release: Release, name: str, parent: Path) -> None:
-    """Extracts the sample `data`, `repository`, `takeover` or `fork` as a directory of that name."""
+    """Extracts the sample `data`, `repository`, `takeover`, `fork` or `unfinished` as a directory of that name."""
     archive = SAMPLES / release.commit / f"{name}.tar.xz"
     subprocess.run(["tar", "-xf", archive, "--touch", "--no-same-owner", "-C", parent], check=True)
 

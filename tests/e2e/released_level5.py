@@ -164,9 +164,11 @@ def check_policies(dev: Dev) -> None:
     mail.send(node["smtp"], mail.message(STRANGER, NED, "an offer", size=100))
     assert [mail.opens(node["imaps"], address, PASSWORD) for address in [OLGA, PAT]] == [False, True]
     assert [rcpt(dev, MIA, FRIEND, source) // 100 for source in [PRINTER, "127.0.0.1"]] == [2, 5]
+    # From 0.5.0 on, Mia has a notice of her held message.
+    earlier = Wire(node, "mia").count("INBOX")
     for sender in [STRANGER, "newcomer@elsewhere.example"]:
         mail.send(node["smtp"], mail.message(sender, MIA, "news", size=100))
-    received = map(email.message_from_bytes, Wire(node, "mia").bodies("INBOX"))
+    received = map(email.message_from_bytes, Wire(node, "mia").bodies("INBOX")[earlier:])
     marks = [(message["Subject"], message["X-Quorumail-First-Time-Sender"]) for message in received]
     assert marks == [("[External] news", None), ("[External] news", "yes")]
 

@@ -17,7 +17,9 @@ import released_data as sample
 import released_features as features
 import released_level4 as level4
 import released_level5 as level5
+import released_level6 as level6
 import released_takeover as takeover
+import released_unfinished as unfinished
 from console import DESK, documents
 from dev import BIN, Dev, libfaketime, people
 from imap_wire import metric
@@ -30,6 +32,7 @@ from test_remote import sink
 each_release = pytest.mark.parametrize("release", RELEASES, ids=str)
 from_level_4 = pytest.mark.parametrize("release", [release for release in RELEASES if release.level >= 4], ids=str)
 from_level_5 = pytest.mark.parametrize("release", [release for release in RELEASES if release.level >= 5], ids=str)
+from_level_6 = pytest.mark.parametrize("release", [release for release in RELEASES if release.level >= 6], ids=str)
 
 
 @pytest.fixture
@@ -64,11 +67,11 @@ def relay():
 
 
 @contextlib.contextmanager
-def mailnode(dev, until=None):
-    """Runs the node of a stopped `quorumail dev` alone, so that no resources are applied to its accounts.
+def mailnode(dev, until=None, node=0):
+    """Runs a node of a stopped `quorumail dev` alone, so that no resources are applied to its accounts.
 
     Waits until the node is ready, or for the condition `until`."""
-    directory = dev.directory / "data" / "node-0"
+    directory = dev.directory / "data" / f"node-{node}"
     with open(directory / "mailnode.log", "ab") as log:
         process = subprocess.Popen([BIN / "mailnode", "--config", directory / "mailnode.yaml"], stdout=log, stderr=log)
 
@@ -77,7 +80,7 @@ def mailnode(dev, until=None):
             pytest.fail(f"the mailnode exited:\n{(directory / 'mailnode.log').read_text()[-4000:]}")
         if until:
             return until()
-        with urllib.request.urlopen(f"http://{dev.node(0)['http']}/readyz", timeout=10):
+        with urllib.request.urlopen(f"http://{dev.node(node)['http']}/readyz", timeout=10):
             return True
 
     try:
@@ -174,6 +177,12 @@ def check_level_5(dev, expected, has_blocks=True):
         level5.check_settings(dev, expected["kept"])
 
 
+def check_level_6(dev, expected):
+    if "backedUp6" in expected:
+        check_same(level6.backed_up(dev), expected["backedUp6"])
+        level6.check_settings(dev)
+
+
 def check_accounts_and_queue(dev, relayed, expected):
     """Routing, suspension, the queued message and the DKIM keys are those of the sample."""
     sample.check_routing(dev)
@@ -207,6 +216,7 @@ def test_a_data_directory_of_the_release_opens_whole(release, expected, clock_of
             level5.check_compression(empty)
         check_level_4(empty, expected)
         check_level_5(empty, expected)
+        check_level_6(empty, expected)
         check_accounts_and_queue(empty, relay[0], expected)
         if release.level >= 3:
             features.check_settings(empty, expected["kept"], clock_offset)
@@ -241,6 +251,7 @@ def test_a_backup_and_an_archive_of_the_release_restore_whole(
             features.check_settings(empty, expected["kept"], clock_offset)
         check_level_4(empty, expected)
         check_level_5(empty, expected, has_blocks=False)
+        check_level_6(empty, expected)
         check_accounts_and_queue(empty, relay[0], expected)
 
 
@@ -258,6 +269,7 @@ def test_a_backup_and_an_archive_of_the_release_recover_whole(release, expected,
             check_same(ask(empty, "mailbox", "deleted"), expected["onDisk"]["mailbox deleted"])
         check_level_4(empty, expected)
         check_level_5(empty, expected)
+        check_level_6(empty, expected)
         check_accounts_and_queue(empty, relay[0], expected)
         if release.level >= 3:
             features.check_settings(empty, expected["kept"], clock_offset)
@@ -369,6 +381,49 @@ def test_the_policies_of_the_release_stay_in_force_without_their_resources(relea
         dev.write("all.yaml", files["all.yaml"])
         mail.wait_for(lambda: "MailPolicy records stays in force" in (dev.directory / "dev.log").read_text(), within=90)
         level5.check_policies(dev)
+
+
+@from_level_6
+@pytest.mark.parametrize("source", ["data", pytest.param("backup", marks=pytest.mark.long)])
+def test_a_post_that_waited_in_the_release_is_in_the_next_digest(
+    release, clock_offset, empty, place, monkeypatch, source
+):
+    if source == "data":
+        install_sample(release, empty)
+    else:
+        with mailnode(empty):
+            wait_for_current_level(empty)
+            assert place.run("restore", "--all", dev=empty)["problems"] == []
+    monkeypatch.setenv("FAKETIME", f"{clock_offset + 24 * 60 * 60:+}")
+    with mailnode(empty):
+        level6.check_digest(empty)
+
+
+@from_level_6
+def test_a_post_that_the_release_held_during_its_expansion_stays_held(release, empty):
+    node = empty.directory / "data" / "node-0"
+    sample.unpack(release, "unfinished", empty.directory)
+    (empty.directory / "unfinished" / "expanding").rename(node / "data")
+    adopt_data(node)
+    with mailnode(empty):
+        unfinished.check_expanding(empty)
+
+
+@from_level_6
+@pytest.mark.long
+def test_a_refill_that_the_release_began_keeps_the_bodies_that_it_received(release, clock_offset, tmp_path):
+    with Dev(tmp_path, {"cluster.yaml": sample.resource("MailCluster", "dev", nodes=3, partitions=2)}, None) as dev:
+        pass
+    sample.unpack(release, "unfinished", tmp_path)
+    with contextlib.ExitStack() as nodes:
+        for number in range(3):
+            node = tmp_path / "data" / f"node-{number}"
+            shutil.rmtree(node / "data")
+            (tmp_path / "unfinished" / node.name).rename(node / "data")
+            adopt_data(node)
+            # Only the last one is waited for, because none is ready alone.
+            nodes.enter_context(mailnode(dev, until=(lambda: True) if number < 2 else None, node=number))
+        unfinished.check_refill(dev)
 
 
 @pytest.mark.parametrize("release", [LAST_WITH_LOWER_LEVEL], ids=str)

@@ -17,7 +17,9 @@ import released_features as features
 import released_fork as fork
 import released_level4 as level4
 import released_level5 as level5
+import released_level6 as level6
 import released_takeover as takeover
+import released_unfinished as unfinished
 from console import documents
 from dev import BIN, Dev, people
 from imap_wire import metric
@@ -83,7 +85,7 @@ def wait_for_level(dev: Dev) -> None:
 
 def generate(release: Release, scratch: Path, dns: Dns, issuer: Issuer) -> None:
     place, facts = repository(scratch / "backups"), {}
-    has_features, has_level4, has_level5 = (release.level >= level for level in [3, 4, 5])
+    has_features, has_level4, has_level5, has_level6 = (release.level >= level for level in [3, 4, 5, 6])
     parts = [scratch / "dev" / "data" / "node-0" / "data", place.objects]
     # These come first, so that nothing is later than the time `written`, to which the tests set the clock.
     if has_level4:
@@ -92,10 +94,13 @@ def generate(release: Release, scratch: Path, dns: Dns, issuer: Issuer) -> None:
     if has_level5:
         parts.append(scratch / "fork")
         facts["fork"] = fork.write(scratch / "histories", parts[-1])
+    if has_level6:
+        parts.append(scratch / "unfinished")
+        unfinished.write(release, scratch / "interrupted", parts[-1])
     sso = {"sso": issuer.spec()} if has_level4 else {}
     # Nothing listens on port 1, so outgoing mail stays in the queue.
     files = {"accounts.yaml": documents([accounts(), issuer.secret()]), "cluster.yaml": cluster(release, 1, **sso)}
-    with Dev(scratch / "dev", files, nodes=None, extra=["--dns-server", dns.address]) as dev:
+    with Dev(scratch / "dev", files, nodes=None, extra=["--dns-server", dns.address], by=level6.WITH_BUG) as dev:
         if has_features:
             wait_for_level(dev)
             restore_lost_cluster(dev, scratch / "lost", dns, release.level)
@@ -105,20 +110,30 @@ def generate(release: Release, scratch: Path, dns: Dns, issuer: Issuer) -> None:
             mail.wait_for(lambda: features.rcpt(dev, features.ERIN, features.GONE) == 250, within=120, every=1)
             if has_level5:
                 level5.declare(dev)
+            if has_level6:
+                level6.declare(dev)
             facts["kept"] = features.fill(dev, **level5.INVESTIGATORS if has_level5 else {})
             facts["kept"] |= level4.fill(dev, issuer) if has_level4 else {}
             facts["kept"] |= level5.fill(dev) if has_level5 else {}
+            if has_level6:
+                level6.fill(dev)
             time.sleep(SETTLE)
         fill(dev)
+        if has_level4:
+            level4.fill_queue(dev)
+        if has_level5:
+            level5.fill_queue(dev)
+        if has_level6:
+            level6.wait_for_review_notice(dev)
         if has_features:
             facts |= {"backedUp": features.backed_up(dev), "onDisk": features.on_disk(dev, facts["kept"])}
         if has_level4:
-            level4.fill_queue(dev)
             facts |= {"backedUp4": level4.backed_up(dev), "onDisk4": level4.on_disk(dev, facts["kept"])}
         if has_level5:
-            level5.fill_queue(dev)
             level5.check_compression(dev)
             facts["backedUp5"] = level5.backed_up(dev)
+        if has_level6:
+            facts["backedUp6"] = level6.backed_up(dev)
         facts |= back_up(dev, place)
         facts["mailboxes"] = mailboxes(dev)
         assert len(ask(dev, "queue", "list", "--class", "held")) == 1 + has_level4 + has_level5
