@@ -71,6 +71,7 @@ pub use directory::references::Referrer;
 pub use directory::sign_in::SignInRules;
 pub use directory::view::{DeletedList, DeletedMailbox, Directory, Resolution};
 pub use lineage::demotion::Demotion;
+pub use lineage::divergence::{Divergence, LogDigest, Provenance};
 pub use lineage::generations::Fork;
 pub use lineage::history::{Ancestry, GroupHistory, HistoryPoint};
 pub use lineage::takeover::{Succession, TakeoverState};

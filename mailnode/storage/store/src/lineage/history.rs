@@ -116,6 +116,26 @@ impl GroupHistory {
         self.epochs.get(epoch + 1).map_or(self.last, |next| next.after)
     }
 
+    /// The last log index before the newest epoch that both have.
+    pub(crate) fn start_of_last_common_epoch(&self, other: &Self) -> Option<u64> {
+        let is_common = |epoch: &&Epoch| epoch.proposer != 0 && other.epochs.contains(epoch);
+        self.epochs.iter().rfind(is_common).map(|epoch| epoch.after.index)
+    }
+
+    /// The highest mailbox id that is known to have been assigned up to this log index.
+    pub(crate) fn last_mailbox_until(&self, index: u64) -> u64 {
+        self.epochs.iter().rfind(|epoch| epoch.after.index <= index).map_or(0, |epoch| epoch.last_mailbox)
+    }
+
+    /// Each epoch is given by its proposer and the index before it, which is also its last mailbox id.
+    #[cfg(test)]
+    pub(crate) fn with_epochs(epochs: &[(u64, u64)], last: u64) -> Self {
+        let point = |index| HistoryPoint { index, at: 0 };
+        let epoch =
+            |&(proposer, after): &(u64, u64)| Epoch { proposer, after: point(after), last_mailbox: after };
+        Self { last: point(last), epochs: [(0, 0)].iter().chain(epochs).map(epoch).collect() }
+    }
+
     /// The highest mailbox id at the end of the epoch with this log index; 0 if that is not known.
     pub(crate) fn last_mailbox_after(&self, index: u64) -> u64 {
         self.epochs.iter().find(|epoch| epoch.after.index >= index).map_or(0, |epoch| epoch.last_mailbox)

@@ -2,6 +2,7 @@
 //! replay of its archive and the takeover.
 
 pub(crate) mod demotion;
+pub(crate) mod divergence;
 pub(crate) mod generations;
 pub(crate) mod history;
 pub(crate) mod replay;
