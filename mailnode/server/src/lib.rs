@@ -14,6 +14,7 @@ pub mod mail_listeners;
 mod memory;
 pub mod metrics;
 pub mod node;
+pub mod old_volume;
 mod portal;
 mod read_scope;
 mod rebuild;

@@ -11,7 +11,10 @@ use std::{
 use anyhow::Context as _;
 use clap::Parser;
 use quorumail_config::Config;
-use quorumail_server::node::{self, Node};
+use quorumail_server::{
+    node::{self, Node},
+    old_volume,
+};
 use tokio_util::sync::CancellationToken;
 
 /// Threads at least: consensus must go on while another thread is busy.
@@ -26,8 +29,11 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[command(name = "mailnode", version)]
 struct Arguments {
     /// The configuration file (YAML).
-    #[arg(long)]
-    config: PathBuf,
+    #[arg(long, required_unless_present = "read_volume")]
+    config: Option<PathBuf>,
+    /// Only let `quorumail node salvage --volume` read a data directory through a Unix socket.
+    #[arg(long, hide = true, num_args = 2, value_names = ["DIR", "SOCKET"], conflicts_with_all = ["config", "check"])]
+    read_volume: Vec<PathBuf>,
     /// Node number; overrides the configuration file and POD_NAME.
     #[arg(long)]
     node: Option<u64>,
@@ -70,7 +76,7 @@ fn restart() -> io::Error {
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let config = Config::load(&arguments.config, arguments.node)?;
+    let config = arguments.config.as_ref().map(|file| Config::load(file, arguments.node)).transpose()?;
     if arguments.check {
         return Ok(());
     }
@@ -86,6 +92,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         if arguments.exit_with_stdin {
             node::stop_on_end_of_stdin(stop.clone());
         }
+        let Some(config) = config else {
+            return old_volume::serve_retired(&arguments.read_volume[0], &arguments.read_volume[1], stop)
+                .await;
+        };
         let node = tokio::select! {
             started = Node::start(Arc::new(config)) => started?,
             () = stop.cancelled() => return Ok(()),

@@ -44,6 +44,7 @@ use crate::{
     empty_volumes,
     http::{self, Readiness},
     metrics::Metrics,
+    old_volume,
     portal::Pages,
     recovery::Recovery,
     services,
@@ -156,7 +157,7 @@ impl Shared {
 
 impl Node {
     /// Starts everything; mail is served as soon as the directory is current. A standby returns only after its
-    /// promotion.
+    /// promotion, and a node whose volume is refused never does.
     pub fn start(config: Arc<Config>) -> BoxFuture<'static, anyhow::Result<Self>> {
         Box::pin(Self::assemble(config))
     }
@@ -181,6 +182,11 @@ impl Node {
         let (ready, is_ready) = watch::channel(Err("replaying the log".to_owned()));
         let (unfit, is_unfit) = watch::channel(false);
         let recovery = Recovery::new(&config, &data, &internal_tls, &ready)?;
+        if let Some(reason) = recovery.refusal() {
+            drop((sockets, web, https, peer));
+            tokio::spawn(tls::watch(public_tls, Arc::clone(&internal_tls), rest));
+            return Err(old_volume::serve_refused(&config, reason, (http, admin), &internal_tls).await);
+        }
         let standby = Standby::new(&config, &data, &ready)?;
         let metrics = Arc::new(Metrics::with_sizing(sizer.subscribe()).with_standby(&standby));
         let shared = Shared {

@@ -365,14 +365,7 @@ pub(crate) async fn restore_queue_entry(
         stream.message().await?.ok_or_else(|| Status::invalid_argument("the request is empty"))?;
     let entry = first.entry.ok_or_else(|| Status::invalid_argument("the first message has no entry"))?;
     let body = rest_of(mem::take(&mut first.body), stream, |more| more.body).await?;
-    // Where it was: there an entry that never went is found again. Of a cluster with more partitions, always the same.
-    if entry.partition > groups.partition_count() {
-        groups.directory_is_current().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    }
-    let group = match (1..=groups.partition_count()).contains(&entry.partition) {
-        true => GroupId(entry.partition),
-        false => GroupId(1 + entry.partition.saturating_sub(1) % groups.partitions),
-    };
+    let group = queue_group(groups, entry.partition).await?;
     let mut origin = QueueOrigin::decode_from(&entry.parameters)
         .map_err(|_| Status::invalid_argument("the origin of the entry cannot be decoded"))?;
     if let Some(origin) = origin.as_mut().filter(|origin| origin.account.is_some()) {
@@ -389,6 +382,18 @@ pub(crate) async fn restore_queue_entry(
         Err(CommandFailure::Refused(Refusal::AlreadyExists(_))) => Ok(false),
         Err(failure) => Err(failed(failure)),
     }
+}
+
+/// Where an entry of that partition is restored: in the same one, where it is found if it never left. If this cluster
+/// lacks that partition, always in the same other one.
+pub(crate) async fn queue_group(groups: &Groups, partition: u32) -> Result<GroupId, Status> {
+    if partition > groups.partition_count() {
+        groups.directory_is_current().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    }
+    Ok(match (1..=groups.partition_count()).contains(&partition) {
+        true => GroupId(partition),
+        false => GroupId(1 + partition.saturating_sub(1) % groups.partitions),
+    })
 }
 
 /// A body whose first piece came already.

@@ -40,6 +40,7 @@ pub mod renames;
 pub mod reports;
 pub mod retained;
 pub mod rules;
+pub mod salvage;
 pub mod sharing;
 pub mod sign_in;
 pub mod skips;

@@ -46,3 +46,13 @@ impl admin::DeletedMailbox {
         self.purge_at == i64::MAX
     }
 }
+
+impl admin::NodeProblem {
+    /// The kind of problem that a mailnode reports while its volume is refused.
+    pub const REFUSED_VOLUME: &str = "refused_volume";
+
+    /// Whether it is of that kind.
+    pub fn is_refused_volume(&self) -> bool {
+        self.kind == Self::REFUSED_VOLUME
+    }
+}

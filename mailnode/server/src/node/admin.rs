@@ -29,6 +29,7 @@ use quorumail_admin::{
     reports::ReportService,
     retained::RetainedMailService,
     rules::RulesService,
+    salvage::SalvageService,
     sharing::SharingService,
     sign_in::SignInService,
     skips::SkipService,
@@ -123,6 +124,7 @@ fn router(
         .add_service(SignOnService::server(groups(), auth()))
         .add_service(ReferenceService::server(groups()))
         .add_service(RetainedMailService::server(groups(), Arc::clone(&services.disk)))
+        .add_service(SalvageService::server(groups()))
         .add_service(KeepService::server(groups()))
         .add_service(ListDigestService::server(Arc::clone(&services.lists)))
         .add_service(ProblemService::server(shared.config.node(), groups(), Arc::clone(&shared.internal_tls)))

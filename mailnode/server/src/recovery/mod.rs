@@ -73,7 +73,7 @@ pub(crate) struct Recovery {
 }
 
 impl Recovery {
-    /// Limits the peer port to the node's history. Fails if a recovery has replaced that history.
+    /// Limits the peer port to the node's history.
     pub(crate) fn new(
         config: &Arc<Config>,
         data: &DataDir,
@@ -84,14 +84,6 @@ impl Recovery {
         let read = state_file::read::<State>(dir, FILE);
         let state = read.with_context(|| format!("failed to read {}", dir.join(FILE).display()))?;
         let state = state.unwrap_or_default();
-        anyhow::ensure!(
-            state.stage != Stage::Replaced,
-            "the cluster was recovered without this volume (`quorumail node recover`), so it is refused. It may hold \
-             acknowledged mail that the cluster lacks, also from after the recovery if this node has served since. No \
-             command reads mail from it. Empty {} (on Kubernetes: delete the claim and the pod), and the node is \
-             refilled. See docs/how-to/lost-volumes.md",
-            dir.display()
-        );
         if let Some(plan) = &state.plan {
             tls.set_history(plan.history);
             if state.is_in_progress() {
@@ -112,6 +104,12 @@ impl Recovery {
             starting: tokio::sync::Mutex::default(),
             restart: CancellationToken::new(),
         }))
+    }
+
+    /// Why the node must neither open its volume nor run Raft, if its history has ended.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let State { stage, forked, .. } = self.state();
+        (stage == Stage::Replaced).then(|| crate::old_volume::reason(self.config.node(), &forked))
     }
 
     /// Whether the node serves nothing until a takeover has ended.

@@ -67,6 +67,18 @@ async fn start(
     Ok(client.start_node_recovery(request).await?.into_inner().cluster)
 }
 
+/// The node then runs, but has neither mail ports nor a peer port.
+async fn wait_for_refusal(cluster: &Cluster, node: usize) {
+    until("the refusal", async || {
+        let readiness = cluster.get(node, "/readyz").await;
+        readiness.is_some_and(|(code, text)| code != 200 && text.contains("recovered without this volume"))
+    })
+    .await;
+    for port in [Port::SmtpMx, Port::Imap, Port::Peer] {
+        assert!(std::net::TcpStream::connect(cluster.address(node, port)).is_err(), "{port:?}");
+    }
+}
+
 /// Also does what the reconciler does once it has applied the resources again.
 async fn wait_for_uid(cluster: &Cluster, node: usize, uid: &str) {
     until("the new history", async || status(cluster, node).await.cluster == uid).await;
@@ -138,9 +150,9 @@ async fn one_surviving_volume_is_enough_and_an_old_one_that_returns_is_refused()
     }
     deliver(&cluster, 1, "after the recovery").await;
     cluster.spawn(2);
-    until("the end of the old node", async || cluster.ended(2).is_some_and(|status| !status.success())).await;
-    assert!(cluster.log(2).contains("recovered without this volume"), "{}", cluster.log(2));
+    wait_for_refusal(&cluster, 2).await;
 
+    cluster.kill(2);
     replace_volume(&cluster, 2);
     until("three voters", async || {
         let groups = status(&cluster, 0).await.groups;
@@ -227,9 +239,7 @@ async fn old_volumes_that_return_together_stay_closed_while_the_recovered_node_i
     }
     cluster.spawn(0);
     for node in [1, 2] {
-        let has_failed = || cluster.ended(node).is_some_and(|status| !status.success());
-        until("the end of the old node", async || has_failed()).await;
-        assert!(cluster.log(node).contains("recovered without this volume"), "{}", cluster.log(node));
+        wait_for_refusal(&cluster, node).await;
     }
 }
 

@@ -281,8 +281,8 @@ fn log_refusal(tls: &InternalTls, remote: SocketAddr, error: &io::Error) {
     if matches!(cause, Some(rustls::Error::NoApplicationProtocol)) {
         tracing::warn!(
             %remote,
-            "refused a node of another history; if this continues after `quorumail node recover`, empty the volume of \
-             the node that took no part in it"
+            "refused a node of another history; if this continues after `quorumail node recover`, salvage and replace \
+             the volume of the node that took no part in it"
         );
     } else if is_conflict_of_peer(error) {
         tracing::warn!(%remote, "a client's clock and this node's certificate disagree; check that clock, and the certificate's dates");

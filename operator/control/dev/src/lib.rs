@@ -486,8 +486,11 @@ impl Service {
     /// Waits until each node by itself knows the accounts: a log-in may go to any of them.
     async fn wait_until_seen(&self, resources: &Manifests) {
         let seen = async {
-            for client in &self.every_node {
-                while !matches!(self.applier.is_applied_at(client, resources).await, Ok(true)) {
+            for (node, client) in self.every_node.iter().enumerate() {
+                let data = self.state.path().join(format!("node-{node}/data"));
+                while !state::is_refused(&data)
+                    && !matches!(self.applier.is_applied_at(client, resources).await, Ok(true))
+                {
                     sleep(Duration::from_millis(50)).await;
                 }
             }
@@ -518,7 +521,8 @@ fn stop_on_signals() -> io::Result<watch::Receiver<bool>> {
     Ok(stop)
 }
 
-fn find_mailnode(given: Option<&Path>) -> Result<PathBuf, DevError> {
+/// The program `mailnode`: the `given` one, that beside this program, or that in the PATH.
+pub fn find_mailnode(given: Option<&Path>) -> Result<PathBuf, DevError> {
     let beside = || Some(std::env::current_exe().ok()?.canonicalize().ok()?.parent()?.join("mailnode"));
     let installed = || {
         let path = std::env::var_os("PATH").unwrap_or_default();

@@ -153,10 +153,14 @@ impl Node {
         }
     }
 
-    /// Waits until it can serve mail. Says what it waits for when that takes long.
+    /// Waits until it can serve mail. Says what it waits for when that takes long. A node whose volume is refused
+    /// never will, and must not keep the others from getting their accounts.
     pub async fn wait_until_ready(&self) {
         let mut tell_at = Instant::now() + Duration::from_secs(15);
         while let Err(reason) = self.probe().await {
+            if crate::state::is_refused(&self.config.with_file_name("data")) {
+                return;
+            }
             if Instant::now() >= tell_at {
                 tell!("node {} is not ready: {reason}", self.place.node);
                 tell_at = Instant::now() + Duration::from_secs(15);

@@ -18,6 +18,7 @@
 //! takeover.json      the state of a standby or a recovery
 //! relay/, relay-N/   the keys of the Secret of spec.smtp.relay, and of entry N of spec.smtp.relays
 //! sso-client, sso-ca the client's secret and the CA of spec.sso
+//! refused-N-TIME/    the refused volume of a node that was removed
 //! node-N/            mailnode.yaml, mailnode.log, and data/
 //! ```
 
@@ -206,9 +207,13 @@ impl State {
         Ok(kept)
     }
 
-    /// Removes the data of a node that is no part of the cluster any more.
+    /// Removes the data of a node that is no part of the cluster any more. A refused volume is kept for a salvage.
     pub fn remove_node(&self, node: u64) -> Result<(), StateError> {
         let dir = self.dir.join(format!("node-{node}"));
+        if is_refused(&dir.join("data")) {
+            let kept = self.dir.join(format!("refused-{node}-{}", Timestamp::now().as_second()));
+            fs::rename(dir.join("data"), kept).map_err(failed("keep the refused volume of", &dir))?;
+        }
         fs::remove_dir_all(&dir).map_err(failed("remove", &dir))
     }
 
@@ -390,6 +395,13 @@ pub(crate) fn make_dir(dir: &Path) -> Result<(), StateError> {
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StateError {
     let path = path.to_owned();
     move |source| StateError::Io { action, path, source }
+}
+
+/// Whether a mailnode has recorded that it must not serve from this data directory.
+pub(crate) fn is_refused(data: &Path) -> bool {
+    let state = fs::read(data.join("recovery.json")).ok();
+    let state = state.and_then(|state| serde_json::from_slice::<serde_json::Value>(&state).ok());
+    state.is_some_and(|state| state["stage"] == "Replaced")
 }
 
 #[cfg(test)]

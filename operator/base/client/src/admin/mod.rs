@@ -30,6 +30,7 @@ mod renames;
 mod reports;
 mod retained;
 mod review;
+mod salvage;
 mod sharing;
 mod sign_in;
 mod skips;

@@ -30,21 +30,27 @@ fn report(status: &ClusterStatus, node: usize) -> Option<&NodeReport> {
 }
 
 impl AdminClient {
-    /// Asks each node that is reachable according to `status`. Mailnodes before version 0.5.0 report no problems.
+    /// Asks each node that is reachable according to `status`. Mailnodes before version 0.5.0 report no problems. The
+    /// others are asked briefly whether their volume is refused, because their peers take such a node for down.
     #[boxed]
     pub async fn node_problems(&self, status: &ClusterStatus) -> NodeProblems {
         let mut calls = Vec::new();
         for (number, node) in self.nodes.iter().enumerate() {
-            if report(status, number).is_some_and(|report| report.reachable) {
-                let mut client = ProblemsClient::new(node.channel.clone());
-                calls.push(self.one(number, PROBLEMS_DEADLINE, move |_, deadline| async move {
-                    client.list_problems(timed(ListProblemsRequest::default(), deadline)).await
-                }));
-            }
+            let Some(is_reachable) = report(status, number).map(|report| report.reachable) else { continue };
+            let mut client = ProblemsClient::new(node.channel.clone());
+            let deadline = if is_reachable { PROBLEMS_DEADLINE } else { SOON };
+            let call = self.one(number, deadline, move |_, deadline| async move {
+                client.list_problems(timed(ListProblemsRequest::default(), deadline)).await
+            });
+            calls.push(async move { (is_reachable, call.await) });
         }
         let mut all = NodeProblems::default();
-        for answer in join_all(calls).await {
+        for (is_reachable, answer) in join_all(calls).await {
             match answer {
+                Ok(answer) if !is_reachable => {
+                    all.reported.extend(answer.problems.into_iter().filter(NodeProblem::is_refused_volume));
+                }
+                Err(_) if !is_reachable => {}
                 Ok(answer) => all.reported.extend(answer.problems),
                 Err(AdminError::Refused { code: Code::Unimplemented, .. }) => {}
                 Err(AdminError::Unreachable(why)) => all.failures.push(why),

@@ -3,6 +3,7 @@
 //! Neither the StatefulSet nor a pod owns a claim, so deleting or scaling them deletes no mail. With `deletionPolicy:
 //! Delete` the MailCluster owns the claims, and the operator deletes those of nodes whose removal has finished.
 //! With either policy it replaces claims that never had a volume, after `spec.storage` was corrected.
+//! It never deletes a claim whose volume it has seen refused, because that may hold the only copy of some mail.
 
 use k8s_openapi::{
     api::{
@@ -28,6 +29,9 @@ use super::{
     volumes::{self, claim_name},
 };
 use crate::runtime::context::Context;
+
+/// Marks the claim of a volume that was refused.
+const REFUSED_ANNOTATION: &str = "quorumail.io/refused-volume";
 
 /// The claims of a cluster.
 #[derive(Debug, Default)]
@@ -123,11 +127,20 @@ impl ObservedClaims {
         let is_removable = |(pod, claim): &&(String, PersistentVolumeClaim)| {
             is_finished
                 && claim.metadata.deletion_timestamp.is_none()
+                && !claim.annotations().contains_key(REFUSED_ANNOTATION)
                 && pods.iter().all(|running| running.name_any() != *pod)
         };
         // The highest first, so that an interruption leaves no gap.
         self.surplus.iter().rev().take_while(is_removable).map(|(_, claim)| claim).collect()
     }
+}
+
+/// Keeps a node's claim from becoming [`removable`](ObservedClaims::removable).
+pub(super) async fn mark_refused(cluster: &MailCluster, context: &Context, node: u64) -> Result<(), Error> {
+    let (name, params) = (claim_name(cluster, node), PatchParams::default());
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {REFUSED_ANNOTATION: "true"}}}));
+    let patched = api(cluster, context).patch_metadata(&name, &params, &patch).await;
+    patched.map(drop).map_err(failed("patch PersistentVolumeClaim", name))
 }
 
 /// Deletes a [`removable`](ObservedClaims::removable) claim.
@@ -237,6 +250,10 @@ mod tests {
         assert_eq!(removable("Delete", shrunk, reported(3), &[]), ["data-mc-2", "data-mc-1"]);
         let pod = serde_yaml::from_str("metadata: {name: mc-1}").unwrap();
         assert_eq!(removable("Delete", shrunk, reported(3), &[pod]), ["data-mc-2"]);
+        let mut refused = ObservedClaims { surplus: claims.surplus.clone(), ..ObservedClaims::default() };
+        refused.surplus[0].1.annotations_mut().insert(REFUSED_ANNOTATION.to_owned(), "true".to_owned());
+        let found = refused.removable(&cluster("Delete"), (&shrunk, &reported(3)), &[]);
+        assert_eq!(found, [&refused.surplus[1].1], "a refused volume is kept");
         for (why, policy, shape, reported) in [
             ("they are retained", "Retain", shrunk, reported(3)),
             ("no node was removed", "Delete", Shape::founded(1), reported(1)),

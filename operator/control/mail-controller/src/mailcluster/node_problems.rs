@@ -9,6 +9,7 @@ use quorumail_crds::{
 use quorumail_proto::admin::NodeProblem;
 
 use super::{
+    claims,
     standby_status::StatusEditor,
     status::{Observation, reported},
 };
@@ -28,15 +29,24 @@ pub(super) async fn report(
     let Ok(client) = context.clients.get(cluster).await else { return };
     let problems = client.admin.node_problems(cluster_status).await;
     amend(status, cluster, &problems.reported, Timestamp::now());
+    for refused in problems.reported.iter().filter(|problem| problem.is_refused_volume()) {
+        if let Err(error) = claims::mark_refused(cluster, context, refused.node).await {
+            tracing::warn!(%error, "failed to protect the claim of a refused volume; will retry");
+        }
+    }
 }
 
-/// The nodes' own messages are left out: their figures change, and each change would write the status again.
+/// The nodes' own messages are left out: their figures change, and each change would write the status again. That
+/// of a refused volume has none.
 fn amend(status: &mut MailClusterStatus, cluster: &MailCluster, problems: &[NodeProblem], now: Timestamp) {
     if problems.is_empty() {
         return;
     }
     let name = cluster.name_any();
     let describe = |problem: &NodeProblem| {
+        if problem.is_refused_volume() {
+            return format!("{name}-{} ({})", problem.node, problem.message);
+        }
         let peer = problem.peer.map(|peer| format!(" to {name}-{peer}")).unwrap_or_default();
         let group = problem.group.map(|group| format!(" in group {group}")).unwrap_or_default();
         format!("{name}-{} ({}{peer}{group})", problem.node, problem.kind.replace('_', " "))

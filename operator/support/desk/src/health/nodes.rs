@@ -42,6 +42,7 @@ fn describe(problem: &NodeProblem) -> Problem {
         "damaged_index" => (Severity::Warning, Some("IndexDamaged")),
         "stopped_partition" => (Severity::Critical, Some("PartitionStopped")),
         "lost_volumes" => (Severity::Critical, Some("VolumesLost")),
+        NodeProblem::REFUSED_VOLUME => (Severity::Critical, Some("VolumesLost")),
         // From a newer mailnode.
         _ => (Severity::Warning, None),
     };
