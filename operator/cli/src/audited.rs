@@ -24,7 +24,7 @@ const AUDITED: &[&str] = &[
     "mailbox.export", "mailbox.import", "mailbox.passwd", "mailbox.rename", "mailbox.reuse", "mailbox.suspend",
     "mailbox.keep.shorten", "mailbox.undelete",
     "migration.accept", "migration.cutover",
-    "node.drain", "node.recover",
+    "node.drain", "node.recover", "node.salvage",
     "partition.grow", "partition.skip",
     "quarantine.delete", "quarantine.digest", "quarantine.release", "quarantine.show",
     "queue.bounce", "queue.delete", "queue.hold", "queue.release", "queue.retry", "queue.show",
@@ -43,7 +43,8 @@ const OFFLINE: &[&str] = &[
 /// Commands that list the subjects of users' mail.
 const SUBJECT_LISTS: &[&str] = &["list.held", "mailbox.deleted", "quarantine.list"];
 /// Options that name the object of a command without positional arguments.
-const OBJECTS: [&str; 6] = ["--mailbox", "--sender", "--mailing", "--domain", "--from", "--cause"];
+const OBJECTS: [&str; 7] =
+    ["--mailbox", "--sender", "--mailing", "--domain", "--from", "--cause", "--volume"];
 
 /// A command that is recorded.
 pub(super) struct Audited {

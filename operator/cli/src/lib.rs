@@ -39,6 +39,7 @@ mod migrations;
 mod moves;
 mod node;
 mod node_recovery;
+mod node_salvage;
 mod output;
 mod partition;
 mod password_reset;

@@ -8,6 +8,7 @@ use crate::{
     Failure,
     connect::Target,
     node_recovery::{self, RecoverArgs},
+    node_salvage::{self, NodeSalvageArgs},
     output::{self, Format},
     progress,
 };
@@ -24,12 +25,15 @@ pub(super) enum NodeCommand {
     },
     /// Continue from the surviving volumes after those of a majority were lost. Shows what may be missing, and asks.
     Recover(RecoverArgs),
+    /// Add the mail that only a refused or retired volume has to the cluster. Shows the plan, and asks.
+    Salvage(NodeSalvageArgs),
 }
 
 pub(super) async fn run(target: &Target, format: Format, command: &NodeCommand) -> Result<(), Failure> {
     let (node, timeout) = match command {
         NodeCommand::Drain { node, timeout } => (node, timeout),
         NodeCommand::Recover(args) => return Box::pin(node_recovery::run(target, format, args)).await,
+        NodeCommand::Salvage(args) => return Box::pin(node_salvage::run(target, format, args)).await,
     };
     let client = target.connect().await?;
     if target.admin.is_empty() && *node >= client.nodes() {

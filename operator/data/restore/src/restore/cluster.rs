@@ -29,7 +29,7 @@ use super::{
 /// Items that may be queued for the node.
 const SEND_QUEUE: usize = 16;
 /// Bytes of a body in one item.
-const PIECE: usize = 512 << 10;
+pub(super) const PIECE: usize = 512 << 10;
 /// Restored messages are read back and compared in batches of this many bytes. The stream pauses meanwhile, and a node
 /// tolerates that for five minutes, which must suffice on a slow network.
 const COMPARED_AT_ONCE: u64 = 128 << 20;
@@ -479,7 +479,7 @@ fn problems(address: &str, state: &State) -> Vec<String> {
     lines
 }
 
-fn import_folder(info: &FolderInfo, name: &str, in_place: bool, uids: Uids) -> ImportFolder {
+pub(super) fn import_folder(info: &FolderInfo, name: &str, in_place: bool, uids: Uids) -> ImportFolder {
     let special_use = info.special_use.filter(|_| in_place).map(|use_| format!("{use_:?}"));
     let folder = MailFolder {
         name: name.to_owned(),
@@ -494,7 +494,7 @@ fn import_folder(info: &FolderInfo, name: &str, in_place: bool, uids: Uids) -> I
     ImportFolder { folder: Some(folder), uids: uids.into(), reclaim: false }
 }
 
-fn import_message(meta: &MessageMeta) -> MailMessage {
+pub(super) fn import_message(meta: &MessageMeta) -> MailMessage {
     MailMessage {
         uid: meta.uid.0,
         flags: meta.flags.iter().map(|flag| flag.0.clone()).collect(),

@@ -11,7 +11,7 @@ use quorumail_store::{BodyId, Store, StoreError, Timestamp, Uid};
 use super::{missing::Missing, scope::Part};
 
 /// Covers the clock differences between nodes, and the time for which a command is retried.
-const CLOCK_MARGIN_MILLIS: i64 = 60_000;
+pub(super) const CLOCK_MARGIN_MILLIS: i64 = 60_000;
 
 /// The end of the state that the target already has. The default has nothing, so all mail is selected.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +25,12 @@ pub(super) struct Cut {
 }
 
 impl Cut {
+    /// Selects only these bodies of a group.
+    pub(super) fn only(group: u32, bodies: impl IntoIterator<Item = BodyId>) -> Self {
+        let staged = Arc::new(bodies.into_iter().map(|body| (group, body.0)).collect());
+        Self { positions: [(group, u64::MAX)].into(), at: Some(Timestamp(0)), staged }
+    }
+
     /// Whether a body became mail after the cut. Copies and moves between folders keep their body.
     pub(super) fn precedes(&self, group: u32, body: BodyId) -> bool {
         let log_index = body.0 & (u64::MAX >> 1);

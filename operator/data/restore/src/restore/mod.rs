@@ -68,7 +68,7 @@ use self::{choose::Choice, cut::Cut, scope::Parts, walk::Ahead};
 pub use self::{
     choose::of_one_founding,
     compare::compare,
-    salvage::{LeftBehind, Salvaged, salvage},
+    salvage::{LeftBehind, OldVolume, Salvaged, VolumeChoices, VolumeReport, salvage},
     scope::{Scope, was_probe},
     source::{ResolvedSource, SourceError, resolve_source},
     walk::joined,

@@ -23,6 +23,13 @@ const ENTRY_PREFIX: &str = "state/dav/entry/";
 
 /// The name under which the change of a key is reported. `None` if the successor has no use for it.
 fn kind(change: &Change) -> Option<&'static str> {
+    if change.key.starts_with(INVITATION_OUTBOX_PREFIX) {
+        return change.is_creation().then_some("unsent invitations");
+    }
+    kind_of_key(&change.key)
+}
+
+pub(super) fn kind_of_key(key: &str) -> Option<&'static str> {
     const KINDS: [(&str, Option<&str>); 14] = [
         (STATE_PREFIX, None),
         ("account/welcomed", None),
@@ -40,10 +47,7 @@ fn kind(change: &Change) -> Option<&'static str> {
         ("subscription/", Some("subscriptions")),
         ("migration/", Some("migration progress")),
     ];
-    if change.key.starts_with(INVITATION_OUTBOX_PREFIX) {
-        return change.is_creation().then_some("unsent invitations");
-    }
-    let found = KINDS.iter().find(|(prefix, _)| change.key.starts_with(prefix));
+    let found = KINDS.iter().find(|(prefix, _)| key.starts_with(prefix));
     found.map_or(Some("other settings"), |(_, kind)| *kind)
 }
 

@@ -3,6 +3,8 @@
 //! The old cluster's last state is compared with its state at the cut ([`history`]). [`index`] accounts for every key
 //! that differs; [`folders`], [`data`], [`desk`] and [`members`] look into the kinds that can be brought over. Messages
 //! get new UIDs. The successor remembers what it was given, so a salvage can be repeated.
+//!
+//! [`volume`] salvages mail from a volume instead of a repository.
 
 mod data;
 mod desk;
@@ -12,6 +14,7 @@ mod index;
 mod left_behind;
 mod members;
 mod scheduled;
+mod volume;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -27,10 +30,13 @@ use quorumail_message::Address;
 use quorumail_proto::admin::AccountIds;
 use quorumail_store::{ListRecord, MailboxId, MailboxRecord, PartitionId, Store, StoreError, mailbox_data};
 
-pub use self::left_behind::LeftBehind;
 use self::{
     history::{Change, History},
     left_behind::Remainder,
+};
+pub use self::{
+    left_behind::LeftBehind,
+    volume::{OldVolume, VolumeChoices, VolumeReport},
 };
 use super::{
     MAILBOXES_AT_ONCE, MAX_PROBLEMS, Opened, RestoreError, RestoreProgress, RestoreRequest, Restored, Tally,
