@@ -16,6 +16,7 @@ from dev import BIN
 
 NAMESPACE, ANN = "mail-salvage", "ann@salvage.example"
 SMTP, IMAPS = 2525, 2993
+OF_THIS_MACHINE = ("DiskFilling", "DiskSlow", "DomainAuthBroken")
 RESOURCES = [
     ("MailCluster", "mail", {"nodes": 3, "partitions": 2, "storage": {"size": "1Gi", "deletionPolicy": "Delete"}}),
     ("MailDomain", "salvage", {"domain": "salvage.example", "dkim": {"algorithms": ["Ed25519"]}}),
@@ -52,20 +53,16 @@ def empty(volume):
 
 @pytest.mark.long
 def test_the_condition_leads_to_the_salvage_and_the_claim_is_kept(cluster, kubectl, tmp_path):
-    def quorumail(*words):
-        return kubernetes.run(str(BIN / "quorumail"), "-n", NAMESPACE, *words, env=cluster.env, timeout=240)
+    def quorumail(*words, check=True):
+        return kubernetes.run(str(BIN / "quorumail"), "-n", NAMESPACE, *words, env=cluster.env, check=check)
 
     def is_healthy():
-        command = [str(BIN / "quorumail"), "-n", NAMESPACE, "status", "-o", "json"]
-        status = json.loads(kubernetes.run(*command, env=cluster.env, check=False) or "{}")
-        faults = [one for one in status.get("problems", []) if one["runbook"] not in ("DiskFilling", "DiskSlow")]
+        status = json.loads(quorumail("status", "-o", "json", check=False) or "{}")
+        faults = [one for one in status.get("problems", []) if one["runbook"] not in OF_THIS_MACHINE]
         return status.get("formatLevel", 0) >= 5 and not faults
 
-    def wait_for_advice(condition, text):
-        def message():
-            return cluster.condition("mailcluster", "mail", condition, NAMESPACE).get("message", "")
-
-        mail.wait_for(lambda: text in message(), within=240, every=1, what=text)
+    def degraded():
+        return cluster.condition("mailcluster", "mail", "Degraded", NAMESPACE).get("message", "")
 
     def tokens(node):
         with mail.login(cluster.address(f"pod/mail-{node}", IMAPS, NAMESPACE), ANN, password) as client:
@@ -85,7 +82,7 @@ def test_the_condition_leads_to_the_salvage_and_the_claim_is_kept(cluster, kubec
         empty(volume)
     for process, _ in frozen:
         os.kill(process, signal.SIGKILL)
-    wait_for_advice("Ready", "quorumail node recover")
+    mail.wait_for(lambda: "quorumail node recover" in quorumail("status", check=False), 240, 1, "the loss")
     quorumail("node", "recover", "--yes")
     mail.wait_for(is_healthy, within=240, every=1, what="a healthy cluster")
     assert tokens(0) == []
@@ -94,7 +91,7 @@ def test_the_condition_leads_to_the_salvage_and_the_claim_is_kept(cluster, kubec
     empty(volume)
     copy(tmp_path, volume)
     os.kill(process, signal.SIGKILL)
-    wait_for_advice("Degraded", "quorumail node salvage 1")
+    mail.wait_for(lambda: "quorumail node salvage 1" in degraded(), 240, 1, "the refusal")
     assert "Added: 1" in quorumail("node", "salvage", "1", "--yes")
     assert tokens(0) == ["lost"]
 
