@@ -1,9 +1,10 @@
-"""One wrong clock purges nothing, gives up no delivery and delays no mail."""
+"""One wrong clock purges nothing, gives up no delivery, and neither delays mail nor sends it early."""
 
 import imaplib
 import re
 import time
 import urllib.request
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -11,10 +12,12 @@ import mail
 from clocks import own_clocks, set_clock
 from dev import Dev, people
 from test_deleted import ALICE, NAMES, PASSWORD, append, cluster, deleted, expunge, session
+from test_jmap_email import User, envelope
 from test_remote import sink
 
 # Seconds. The janitor looks at deleted mail ten times in this period.
 KEEP = 150
+BOB = "bob@example.org"
 LATER = "451 4.3.0 later"
 
 
@@ -93,3 +96,40 @@ def test_a_jump_on_a_single_node_expires_nothing_and_delays_no_mail_afterwards(t
             mail.wait_for(lambda: len(relay.messages) == 2, what="both messages at the relay")
     finally:
         controller.stop()
+
+
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
+def test_a_jump_sends_no_scheduled_mail_and_returns_no_snoozed_mail_early(tmp_path, nodes):
+    tomorrow = f"{datetime.now(UTC) + timedelta(days=1):%FT%TZ}"
+    with with_own_clocks(tmp_path, nodes) as dev:
+        users = [User(dev, ALICE, node) for node in range(nodes)]
+        alice = users[0]
+
+        def schedule(user, **hold):
+            draft = user.draft(BOB)
+            assert "id" in user.send(draft, envelope(ALICE, BOB, **hold))
+            return draft["token"]
+
+        def received():
+            with session(dev, BOB) as client:
+                return set(mail.tokens(client))
+
+        folder = alice.create("Mailbox/set", {"name": "Snoozed"})["id"]
+        snoozed = alice.draft(BOB, mailboxIds={folder: True})["id"]
+        alice.call("Snooze/set", emailIds=[snoozed], until=tomorrow)
+        schedule(alice, HOLDUNTIL=tomorrow)
+        undoable = set()
+        for node, user in enumerate(users):
+            set_clock(tmp_path, node, "+3d")
+            # The node notices the jump within a second, and its peers contradict it within another.
+            end = time.monotonic() + 2.5
+            while time.monotonic() < end:
+                schedule(user, HOLDUNTIL=tomorrow)
+            wait_for_skew(dev, {node})
+            undoable.add(schedule(user, HOLDFOR="1"))
+            mail.wait_for(lambda: undoable <= received(), what="the mail that was held for a second")
+            set_clock(tmp_path, node, "+0")
+            wait_for_skew(dev, set())
+
+        assert received() == undoable
+        assert alice.get(snoozed)["mailboxIds"] == {folder: True}

@@ -14,8 +14,9 @@ import pytest
 import mail
 import repository
 from clocks import own_clocks, set_clock
-from dev import BIN, Dev, people
+from dev import BIN, Dev, libfaketime, people
 from shared_cluster import resource
+from sites import COLD
 
 PASSWORD = "a password"
 NEWS = "news@example.org"
@@ -197,6 +198,24 @@ def test_choices_and_waiting_posts_come_back_with_a_backup_and_large_posts_split
         settle(fresh)
         assert sorted(received(fresh, "bob")) == sorted(received(fresh, "dora")) == [["large"], ["small"]]
         assert received(fresh, "alice") == ["small", "large"] and received(fresh, "carol") == []
+
+
+@pytest.mark.long
+def test_a_digest_fetches_a_post_that_is_only_in_the_backup(tmp_path, sites):
+    yesterday = ["env", f"LD_PRELOAD={libfaketime('libfaketimeMT.so.1')}", "FAKETIME=-1d",
+                 "FAKETIME_DONT_FAKE_MONOTONIC=1"]
+    files = resources(["bob@example.org"]) | {"cluster.yaml": resource("MailCluster", "mail", {"partitions": 2})}
+    with Dev(tmp_path / "lost", files, by=yesterday) as dev:
+        choose(dev, "digest", "bob")
+        post(dev, "waiting", size=50_000)
+        # Past the S3 server, which would refuse requests from yesterday.
+        backup = sites.bucket.start(["backup", "now"], dev, flags=["--from", f"file://{sites.bucket.objects}"])
+        sites.bucket.finish(backup)
+        assert received(dev, "bob") == []
+
+    recovered = sites.recovery(coldStorage=COLD).wait_ready()
+
+    wait_for_mail(recovered, "bob", [["waiting"]])
 
 
 def queued_copies(dev, node):

@@ -72,7 +72,7 @@ fn scan(groups: &Groups) -> (u32, Vec<MailboxId>, Vec<MailboxId>) {
     let query = RecordQuery::Get(keys.map(str::to_owned).collect());
     let mut led = groups.directory().mailboxes();
     led.retain(|record| groups.consensus.leads(Groups::group(record.partition)));
-    let (mut busy, mut due, now) = (Vec::new(), Vec::new(), quorumail_calendars::now());
+    let (mut busy, mut due, now) = (Vec::new(), Vec::new(), reminders::due_time());
     for user in &led {
         let page = groups.store.read_records(user.partition.0, &mailbox_data::space(user.id), &query);
         let records = page.map(|page| page.records).unwrap_or_default();

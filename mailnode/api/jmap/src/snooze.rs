@@ -105,7 +105,7 @@ pub(crate) async fn set(call: &mut Call<'_>, args: Args) -> MethodResult {
 
 /// Returns the emails that are due to the INBOX. The result is the time until the next one is.
 pub(crate) async fn wake(account: &Account) -> Result<Option<Duration>, MailboxError> {
-    let (data, now) = (account.mailbox.data(), groups::now());
+    let (data, now) = (account.mailbox.data(), groups::due_time());
     let (times, _) = records::read::<Times>(&data, SNOOZED_KEY).await?;
     let due: Vec<String> = times
         .iter()

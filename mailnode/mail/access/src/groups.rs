@@ -178,6 +178,14 @@ impl Groups {
         time.is_trusted.then(|| timestamp(time.now))
     }
 
+    /// The time by which digests are due: [`due_time`], except that a single node follows its clock at once. It would
+    /// otherwise wait for an hour after each suspend, and an early digest loses nothing.
+    pub fn digest_time(&self) -> Timestamp {
+        let time = self.consensus.clock().read();
+        let is_alone = self.consensus.watch_topology().borrow().ids().len() == 1;
+        timestamp(if is_alone { time.now } else { time.due })
+    }
+
     /// The directory as this node's replica has it.
     pub fn directory(&self) -> Directory {
         self.store.directory()
@@ -574,6 +582,12 @@ fn unavailable(error: ProposeError) -> CommandFailure {
 /// while they disagree; see [`Groups::expiry_time`].
 pub fn now() -> Timestamp {
     timestamp(CLOCK.read().as_ref().map_or_else(SystemTime::now, |clock| clock.read().now))
+}
+
+/// The time by which scheduled work is due. Unlike [`now`], it follows no jump ahead that is still unconfirmed, and
+/// unlike [`Groups::expiry_time`], it keeps running meanwhile.
+pub fn due_time() -> Timestamp {
+    timestamp(CLOCK.read().as_ref().map_or_else(SystemTime::now, |clock| clock.read().due))
 }
 
 fn timestamp(time: SystemTime) -> Timestamp {

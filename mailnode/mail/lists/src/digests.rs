@@ -13,6 +13,7 @@ use quorumail_store::{
     DigestPost, DigestStep, ListPost, ListRecord, MemberDelivery, Operation, Posting, QueueEntry, QueueId,
     Store, StoreError, Subscription, Timestamp,
 };
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::{ListFailure, Lists, TIMEOUT, entry_id, failed, notices::generated, token};
@@ -108,8 +109,10 @@ impl Lists {
 
     /// Returns whether one was due.
     async fn send_next_digest(&self, record: &Arc<ListRecord>) -> Result<bool, ListFailure> {
-        let (store, list, host) = (self.groups.store.clone(), Arc::clone(record), self.hostname.clone());
-        let Some(digest) = blocking(move || next_digest(&store, &list, &host, groups::now())).await? else {
+        // After a recovery, or with cold storage, the posts may be only in the base backup.
+        let store = self.groups.store.waiting_for_remote(Handle::current());
+        let (list, host, now) = (Arc::clone(record), self.hostname.clone(), self.groups.digest_time());
+        let Some(digest) = blocking(move || next_digest(&store, &list, &host, now)).await? else {
             return Ok(false);
         };
         let mut after = digest.posts.first().and_then(DigestPost::cursor).cloned();

@@ -46,7 +46,7 @@ pub async fn run(lists: Arc<Lists>, changed: Arc<Notify>, stop: CancellationToke
         // From here on a notification counts.
         notified.as_mut().enable();
         // Digests are due at midnight.
-        let before = std::mem::replace(&mut today, crate::digests::day(groups::now()));
+        let before = std::mem::replace(&mut today, crate::digests::day(lists.groups.digest_time()));
         let tidy = Instant::now() >= next_tidy || today != before;
         if tidy {
             next_tidy = Instant::now() + TIDY;

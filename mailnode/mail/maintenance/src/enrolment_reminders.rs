@@ -31,7 +31,8 @@ pub async fn run(
         let mut done = HashSet::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let (directory, now, earlier) = (groups.directory(), groups::now(), std::mem::take(&mut done));
+            let (directory, now, earlier) =
+                (groups.directory(), groups::due_time(), std::mem::take(&mut done));
             if directory.next_enrolment_deadline(now).is_none() {
                 continue;
             }

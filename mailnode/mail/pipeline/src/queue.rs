@@ -527,7 +527,7 @@ impl Queue for DeliveryQueue {
     fn time(&self) -> (Timestamp, Expiry) {
         match self.groups.expiry_time() {
             Some(now) => (now, Expiry::ByAgeOrAttempts),
-            None => (groups::now(), Expiry::Paused),
+            None => (groups::due_time(), Expiry::Paused),
         }
     }
 

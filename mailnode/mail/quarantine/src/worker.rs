@@ -5,7 +5,6 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use quorumail_access::groups;
 use quorumail_config::quarantine::Digest;
 use quorumail_consensus::GroupId;
 use quorumail_events::Action;
@@ -79,7 +78,7 @@ impl Quarantine {
     }
 
     async fn maintain(&self, group: GroupId, state: &QuarantineState) -> Result<(), QuarantineError> {
-        let now = groups::now();
+        let now = self.groups.digest_time();
         let mailbox = self.groups.directory().mailbox(state.mailbox);
         if let Some(cutoff) =
             self.groups.expiry_time().map(|now| now.plus_millis(-millis(self.settings.keep)))

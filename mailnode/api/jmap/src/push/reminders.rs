@@ -56,6 +56,11 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
     Ok(json!({"accountId": account_id, "list": upcoming.list}))
 }
 
+/// In Unix seconds. A jump of the clock would skip the reminders that it passes.
+pub(crate) fn due_time() -> i64 {
+    groups::due_time().0.div_euclid(1000)
+}
+
 /// Sends the user's due reminders, and stores when more are due. `turns` limits the mailboxes that are read at a time.
 pub(crate) async fn send(jmap: &Jmap, id: MailboxId, turns: &Semaphore) -> Result<(), MethodError> {
     let turn = turns.acquire().await;
@@ -65,13 +70,13 @@ pub(crate) async fn send(jmap: &Jmap, id: MailboxId, turns: &Semaphore) -> Resul
     let account = Account::new(&jmap.groups, Arc::clone(&user))?;
     let check = Check::begin(&account).await?;
     if user.suspended {
-        return Ok(check.finish(Some(now())).await?);
+        return Ok(check.finish(Some(due_time())).await?);
     }
     let data = MailboxData::new(Arc::clone(&jmap.groups), &user);
     let wants_mail = records::read::<Value>(&data, SETTINGS_KEY).await?.0["mailReminders"] == true;
     let (mut devices, _) = records::read::<Subscriptions>(&data, PUSH_KEY).await?;
     devices.retain(|_, one| one.wants_reminders() && one.is_live(jmap, user.id));
-    let (scope, now) = (if wants_mail || !devices.is_empty() { Scope::All } else { Scope::Mail }, now());
+    let (scope, now) = (if wants_mail || !devices.is_empty() { Scope::All } else { Scope::Mail }, due_time());
     let mut upcoming = account.upcoming(scope, now).await?;
     let next = upcoming.next(now);
     upcoming.list.retain(|reminder| reminder.at <= now);

@@ -67,7 +67,7 @@ fn app_passwords(directory: &Directory, user: MailboxId) -> Vec<String> {
 
 impl Subscription {
     pub(super) fn is_live(&self, jmap: &Jmap, user: MailboxId) -> bool {
-        let (directory, now) = (&jmap.groups.directory(), groups::now());
+        let (directory, now) = (&jmap.groups.directory(), groups::due_time());
         let is_authorised = match &self.credential {
             Credential::Session(id) => directory
                 .browser_sessions(user)

@@ -65,8 +65,9 @@ pub(super) async fn send(
     .await?;
 
     let spec = envelope(call, object, &identity, header_section(&body))?;
+    // By a clock that has jumped ahead, tomorrow would be in the past, and the message would leave at once.
     let now = groups::now();
-    let parsed = spec.parse(now)?;
+    let parsed = spec.parse(groups::due_time())?;
     check(call, &parsed, &body).await?;
     let record = Record {
         id: format!("S{}", groups::random_queue_id()),

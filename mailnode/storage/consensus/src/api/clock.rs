@@ -18,13 +18,15 @@ pub struct ClusterTime {
     pub now: SystemTime,
     /// Whether data may expire by it: a majority of the clocks agrees, or the only clock has not jumped.
     pub is_trusted: bool,
+    /// The time that has certainly come: `now`, but without a jump ahead that no other clock has confirmed.
+    pub due: SystemTime,
 }
 
 impl ClusterClock {
     /// The current time.
     pub fn read(&self) -> ClusterTime {
-        let (now, is_trusted) = self.0.time();
-        ClusterTime { now, is_trusted }
+        let (now, is_trusted, due) = self.0.time();
+        ClusterTime { now, is_trusted, due }
     }
 }
 

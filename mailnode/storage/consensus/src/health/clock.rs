@@ -54,9 +54,11 @@ impl Clocks {
         self.current().observe(peer, sent, reading);
     }
 
-    /// The cluster's time, and whether data may expire by it.
-    pub(crate) fn time(&self) -> (SystemTime, bool) {
-        self.current().time()
+    /// The cluster's time, whether data may expire by it, and the time that has certainly come.
+    pub(crate) fn time(&self) -> (SystemTime, bool, SystemTime) {
+        let state = self.current();
+        let (now, is_trusted) = state.time();
+        (now, is_trusted, state.at(state.verdict.due(state.own)))
     }
 
     /// The clocks are read under the lock, so that the state sees the readings in order.
@@ -166,9 +168,13 @@ impl State {
     }
 
     fn time(&self) -> (SystemTime, bool) {
-        let offset = self.verdict.correction.unwrap_or(self.own.wall);
+        (self.at(self.verdict.correction.unwrap_or(self.own.wall)), self.verdict.is_trusted())
+    }
+
+    /// What a clock with this offset shows now.
+    fn at(&self, offset: Offset) -> SystemTime {
         let micros = u64::try_from(self.monotonic(self.now).saturating_add(offset)).unwrap_or(0);
-        (UNIX_EPOCH + Duration::from_micros(micros), self.verdict.is_trusted())
+        UNIX_EPOCH + Duration::from_micros(micros)
     }
 
     /// Silent peers are not a problem of the clock, although they pause expiry.

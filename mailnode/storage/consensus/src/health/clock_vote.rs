@@ -66,6 +66,11 @@ impl Verdict {
     pub(super) fn is_trusted(self) -> bool {
         matches!(self.basis, Basis::Majority | Basis::Alone)
     }
+
+    /// The time that has certainly come. It leaves out a jump ahead that is followed without a witness.
+    pub(super) fn due(self, own: OwnClock) -> Offset {
+        self.correction.unwrap_or(if self.is_trusted() { own.wall } else { own.wall.min(own.steady) })
+    }
 }
 
 /// `nodes` counts this node and all of its peers, including the silent ones.
@@ -153,6 +158,19 @@ mod tests {
         assert_eq!(decided(0, &[], 1), (None, Basis::Alone));
         assert_eq!(decided(YEAR, &[], 1), (None, Basis::Jumped(YEAR)));
         assert_eq!(decided(-YEAR, &[], 1), (Some(0), Basis::Jumped(-YEAR)));
+    }
+
+    #[test]
+    fn nothing_becomes_due_by_a_jump_until_a_majority_has_made_it() {
+        let due = |wall, peers: &[Offset], nodes| {
+            let clocks = peers.iter().map(|&wall| Some(PeerClock { wall, is_confirmed: true }));
+            let own = OwnClock { wall, steady: 0, is_confirmed: true };
+            decide(own, &(1..).zip(clocks).collect(), nodes).due(own)
+        };
+        for jump in [72 * HOUR, YEAR, -HOUR] {
+            assert_eq!([due(jump, &[], 1), due(jump, &[], 3), due(jump, &[0], 3)], [0; 3]);
+            assert_eq!([due(jump, &[0, 0], 3), due(jump, &[jump], 3)], [0, jump]);
+        }
     }
 
     #[test]
