@@ -9,8 +9,8 @@ use std::{
 use clap::{Args, Subcommand, ValueEnum};
 use jiff::tz::TimeZone;
 use quorumail_backup::{
-    BackupId, BackupInfo, Depth, Findings, Manifest, PRUNE_GRACE, Pruned, Repository, RepositoryError,
-    Trigger, Which,
+    BackupId, BackupInfo, Depth, Findings, Listing, Manifest, PRUNE_GRACE, Pruned, Repository,
+    RepositoryError, Trigger, Which,
     retention::{ArchiveKept, Reason, Retention},
 };
 use quorumail_core::backup_resources::{self, StoredResources};
@@ -404,7 +404,7 @@ async fn list(target: &Target, format: Format, from: &FromArgs) -> Result<(), Fa
     })?;
     let mut problems: Vec<String> = windows.iter().filter_map(ClusterWindows::problem).collect();
     if !listing.unreadable.is_empty() {
-        problems.push("some backups cannot be read:".to_owned());
+        problems.push("some backups cannot be read, or are incomplete:".to_owned());
         problems.extend(listing.unreadable.iter().map(|bad| format!("{}: {}", bad.id, bad.reason)));
     }
     if problems.is_empty() { Ok(()) } else { Err(Failure::Failed(problems.join("\n"))) }
@@ -441,7 +441,7 @@ struct Part {
 }
 
 async fn show(target: &Target, format: Format, args: &ShowArgs) -> Result<(), Failure> {
-    let manifest = args.from.open(target).await?.manifest(&args.id).await?;
+    let (manifest, missing) = args.from.open(target).await?.any_manifest(&args.id).await?;
     output::print(format, &shown(&manifest), |shown| {
         let backup = &shown.backup;
         let name = if backup.cluster.is_empty() { "unnamed" } else { &backup.cluster };
@@ -469,7 +469,9 @@ async fn show(target: &Target, format: Format, args: &ShowArgs) -> Result<(), Fa
         });
         text += &output::table(["GROUP", "LOG", "AT", "MAILBOXES", "MESSAGES", "SIZE", "UPLOADED"], rows);
         text
-    })
+    })?;
+    let id = &args.id;
+    missing.problem().map_or(Ok(()), |problem| Err(Failure::Failed(format!("backup {id}: {problem}"))))
 }
 
 async fn show_resources(target: &Target, format: Format, args: &ShowArgs) -> Result<(), Failure> {
@@ -522,7 +524,7 @@ fn places(found: &StoredResources) -> Option<String> {
 }
 
 async fn found_in(repository: &Repository, id: &BackupId) -> Result<StoredResources, Failure> {
-    let resources = repository.resources(&repository.manifest(id).await?).await?.ok_or_else(|| {
+    let resources = repository.resources(&repository.any_manifest(id).await?.0).await?.ok_or_else(|| {
         let text = format!(
             "backup {id} contains no resources: only backups taken by a BackupPolicy in Kubernetes do"
         );
@@ -588,7 +590,8 @@ async fn verify(target: &Target, format: Format, args: &VerifyArgs) -> Result<()
     let findings = repository.verify(which, depth, show).await;
     bar.clear();
     let mut verified = verified(findings?, bar.elapsed());
-    let mut backups = repository.list().await?.backups;
+    let Listing { mut backups, mut unreadable } = repository.list().await?;
+    unreadable.retain(|bad| args.id.as_ref().is_none_or(|id| bad.id == id.to_string()));
     backups.retain(|backup| args.id.as_ref().is_none_or(|id| backup.id == *id));
     let unproven = backups.iter().filter(|backup| crate::verify::is_unprovable(&backup.version));
     verified.unproven = unproven.map(|backup| backup.id.to_string()).collect();
@@ -597,9 +600,12 @@ async fn verify(target: &Target, format: Format, args: &VerifyArgs) -> Result<()
         verified.gaps.extend(clusters.into_iter().flat_map(|cluster| cluster.gaps));
     }
     output::print(format, &verified, verify_text)?;
-    match verified.damage.len() {
-        0 => Ok(()),
-        count => Err(Failure::Failed(format!(
+    match (verified.damage.len(), unreadable.last()) {
+        (0, None) => Ok(()),
+        (0, Some(incomplete)) => {
+            Err(Failure::Failed(format!("backup {}: {}", incomplete.id, incomplete.reason)))
+        }
+        (count, _) => Err(Failure::Failed(format!(
             "{count} objects are damaged; data that does not depend on them can be restored, and the next \
              backup of the cluster that has the mail uploads it again"
         ))),

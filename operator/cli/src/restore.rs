@@ -118,7 +118,7 @@ pub(super) async fn run(target: &Target, format: Format, args: &RestoreArgs) -> 
         }
         unfinished.begin(chosen.backup.to_string()).await;
     }
-    let manifest = Repository::open(config.clone()).await?.manifest(&chosen.backup).await?;
+    let (manifest, _) = Repository::open(config.clone()).await?.any_manifest(&chosen.backup).await?;
     if crate::verify::is_unprovable(&manifest.version) {
         eprint!("{}", crate::verify::unprovable_warning(&[manifest.id.to_string()]));
     }

@@ -8,7 +8,8 @@ use std::{
 use quorumail_store::Timestamp;
 
 use crate::{
-    BackupId, Cluster, Lease, Manifest, Pruned, Repository, RepositoryError, lease::LeaseKind, repack::Repack,
+    BackupId, Cluster, Lease, Manifest, MissingPartitions, Pruned, Repository, RepositoryError,
+    lease::LeaseKind, repack::Repack,
 };
 
 /// Fences that are followed from an earlier cluster to the current one.
@@ -118,7 +119,7 @@ impl Repository {
             );
         }
         let (sizes, damaged) = (self.pack_sizes(|_| true).await?, self.damaged_packs().await?);
-        let classify = |manifest: Manifest| {
+        let classify = |manifest: Manifest, missing: &[u32]| {
             let uses_retired = manifest.packs().any(|used| repack.retired.contains(&used.pack));
             let is_intact = manifest
                 .packs()
@@ -132,6 +133,7 @@ impl Repository {
             let is_early = !is_later
                 || floors
                     .iter()
+                    .filter(|(group, _)| !missing.contains(group))
                     .any(|(group, floor)| manifest.group(*group).is_none_or(|held| held.log_index < *floor));
             let has_resources = manifest.resources.is_some();
             Candidate {
@@ -143,12 +145,18 @@ impl Repository {
                 has_resources,
             }
         };
-        let (mut candidates, _) = self.manifests(&classify).await?;
+        let (mut candidates, _) = self.manifests(|manifest| classify(manifest, &[])).await?;
+        // It is erased like any other, but replaces none.
+        let incomplete = |manifest, missing: MissingPartitions| Candidate {
+            is_intact: false,
+            ..classify(manifest, &missing.0)
+        };
+        candidates.extend(self.incomplete_manifests(incomplete).await?.0);
         for pin in self.pins().await? {
             if candidates.iter().all(|known| known.id != pin.backup) {
                 // Only the pin's copy of the manifest is left, which a restore does not list.
                 let manifest = self.base_manifest(&pin.backup).await?;
-                candidates.push(Candidate { is_intact: false, ..classify(manifest) });
+                candidates.push(Candidate { is_intact: false, ..classify(manifest, &[]) });
             }
         }
         Ok(candidates)

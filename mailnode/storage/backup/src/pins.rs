@@ -14,6 +14,7 @@ use serde::Serialize;
 use crate::{
     BackupId, Manifest, Repository, RepositoryError,
     format::{decode, encode, escape, unescape},
+    incomplete,
     objects::Listed,
     seal::Kind,
 };
@@ -193,11 +194,13 @@ impl Repository {
         decode(&name, &self.0.keys.open_object(&name, Kind::Pin, &sealed)?)
     }
 
-    /// Lists `backups/` without pins and tombstones.
+    /// Lists `backups/` without pins, incomplete backups and tombstones.
     pub(crate) async fn manifest_objects(&self) -> Result<Vec<Listed>, RepositoryError> {
         let mut manifests = Vec::new();
         for listed in self.0.objects.list("backups/").await? {
-            if Pin::from_object(&listed.name).is_none() && !self.is_discarded(&listed).await? {
+            let is_other =
+                Pin::from_object(&listed.name).is_some() || incomplete::from_object(&listed.name).is_some();
+            if !is_other && !self.is_discarded(&listed).await? {
                 manifests.push(listed);
             }
         }

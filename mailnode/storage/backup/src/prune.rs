@@ -2,7 +2,8 @@
 //!
 //! Manifests are deleted before packs, so an interrupted prune leaves only unreferenced objects, which the next one
 //! deletes. An unreferenced pack may belong to an unfinished backup: it is kept for a grace period after it or its
-//! checkpoint was written, and no backup runs during a prune. Pinned backups always stay.
+//! checkpoint was written, and no backup runs during a prune. Pinned backups always stay. An incomplete backup
+//! counts for no rule of the retention, and stays until its cluster has a later complete one.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -15,9 +16,11 @@ use jiff::tz::TimeZone;
 use quorumail_store::Timestamp;
 
 use crate::{
-    BackupId, BackupInfo, Lease, Manifest, PackId, Pin, Repository, RepositoryError, Unreadable,
+    BackupId, BackupInfo, GroupManifest, Lease, Manifest, PackId, Pin, Repository, RepositoryError,
+    Unreadable,
     archive::{self, RunInfo, Window},
     checkpoint::{CHECKPOINTS, Checkpoint},
+    incomplete,
     inventory::windows_from,
     lease::LeaseKind,
     objects::Listed,
@@ -150,6 +153,16 @@ impl CompactBackup {
         Self { manifest: manifest.without_packs(), packs }
     }
 
+    /// Whether this backup has every group of an incomplete one, in the same state or a later one.
+    fn replaces(&self, incomplete: &Self) -> bool {
+        let (own, other) = (&self.manifest, &incomplete.manifest);
+        let is_covered =
+            |part: &GroupManifest| own.group(part.group).is_some_and(|own| own.log_index >= part.log_index);
+        own.cluster.uid == other.cluster.uid
+            && own.started > other.started
+            && other.groups.iter().all(is_covered)
+    }
+
     fn uses(&self, number: u32) -> bool {
         self.packs.get(number as usize / 64).is_some_and(|word| (word >> (number % 64)) & 1 == 1)
     }
@@ -159,6 +172,7 @@ impl CompactBackup {
 struct Catalog {
     /// Oldest first.
     backups: Vec<CompactBackup>,
+    incomplete: Vec<CompactBackup>,
     /// Numbers the packs that they refer to.
     numbers: PackNumbers,
     unreadable: Vec<Unreadable>,
@@ -257,7 +271,10 @@ impl Pruning<'_> {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Catalog { backups, numbers, unreadable, pins })
+        let compact = |manifest, _| CompactBackup::new(manifest, &mut numbers);
+        let (incomplete, damaged) = self.repository.incomplete_manifests(compact).await?;
+        unreadable.extend(damaged);
+        Ok(Catalog { backups, incomplete, numbers, unreadable, pins })
     }
 
     async fn by_retention(
@@ -266,7 +283,7 @@ impl Pruning<'_> {
         retention: &Retention,
         zone: &TimeZone,
     ) -> Result<Pruned, RepositoryError> {
-        let Catalog { backups, numbers, unreadable, pins } = self.catalog().await?;
+        let Catalog { backups, incomplete, numbers, unreadable, pins } = self.catalog().await?;
         let bases = match &retention.archive {
             Some(kept) => Bases::new(&backups, kept),
             None => Bases::default(),
@@ -295,13 +312,18 @@ impl Pruning<'_> {
                 staying.push(backup);
             }
         }
+        let (replaced, incomplete): (Vec<_>, Vec<_>) = incomplete.into_iter().partition(|backup| {
+            wanted(&backup.manifest.info()) && staying.iter().any(|later| later.replaces(backup))
+        });
+        going.extend(replaced.iter().map(|backup| incomplete::object(&backup.manifest.id)));
+        pruned.removed.extend(replaced.into_iter().map(|backup| backup.manifest.id));
         self.remove("backups/", None, going).await?;
-        self.clear_up(&staying, &numbers, &bases, &mut pruned).await?;
+        self.clear_up((&staying, &incomplete), &numbers, &bases, &mut pruned).await?;
         Ok(pruned)
     }
 
     async fn by_name(&self, names: &[String], with_instants: bool) -> Result<Pruned, RepositoryError> {
-        let Catalog { backups, numbers, mut unreadable, pins } = self.catalog().await?;
+        let Catalog { backups, mut incomplete, numbers, mut unreadable, pins } = self.catalog().await?;
         if let Some(pin) = pins.iter().find(|pin| names.contains(&pin.backup.to_string())) {
             return Err(RepositoryError::BadConfiguration(format!(
                 "the backup {} is pinned by {}, which reads mail from it; see `quorumail backup pin list`",
@@ -309,8 +331,9 @@ impl Pruning<'_> {
             )));
         }
         for name in names {
-            let is_there = backups.iter().any(|backup| backup.manifest.id.to_string() == *name)
-                || unreadable.iter().any(|bad| bad.id == *name);
+            let is_there =
+                backups.iter().chain(&incomplete).any(|backup| backup.manifest.id.to_string() == *name)
+                    || unreadable.iter().any(|bad| bad.id == *name);
             if !is_there {
                 return Err(RepositoryError::NoBackup(name.parse()?));
             }
@@ -327,8 +350,14 @@ impl Pruning<'_> {
             held_back: unreadable.iter().map(describe).collect(),
             ..Pruned::default()
         };
-        self.remove("backups/", None, names.iter().map(|name| format!("backups/{name}")).collect()).await?;
-        self.clear_up(&staying, &numbers, &Bases::default(), &mut pruned).await?;
+        let object = |name: &String| match incomplete.iter().find(|one| one.manifest.id.to_string() == *name)
+        {
+            Some(backup) => incomplete::object(&backup.manifest.id),
+            None => format!("backups/{name}"),
+        };
+        self.remove("backups/", None, names.iter().map(object).collect()).await?;
+        incomplete.retain(|backup| !names.contains(&backup.manifest.id.to_string()));
+        self.clear_up((&staying, &incomplete), &numbers, &Bases::default(), &mut pruned).await?;
         Ok(pruned)
     }
 
@@ -358,10 +387,10 @@ impl Pruning<'_> {
     }
 
     /// Deletes the data that no remaining backup needs. An unreadable backup prevents that, because it may need any of
-    /// it.
+    /// it. No archive continues an incomplete backup.
     async fn clear_up(
         &self,
-        staying: &[CompactBackup],
+        (staying, incomplete): (&[CompactBackup], &[CompactBackup]),
         numbers: &PackNumbers,
         bases: &Bases,
         pruned: &mut Pruned,
@@ -376,7 +405,7 @@ impl Pruning<'_> {
         let now = self.repository.store_clock(self.lease).await?.ok_or(RepositoryError::LeaseLost)?;
         let grace = i64::try_from(self.grace.as_millis()).unwrap_or(i64::MAX);
         let old_before = Timestamp(now.0.saturating_sub(grace));
-        let packs = self.packs(staying, numbers, old_before).await?;
+        let packs = self.packs((staying, incomplete), numbers, old_before).await?;
         let runs = self.archive(staying, bases, old_before).await?;
         (pruned.packs, pruned.archive_runs) = (packs.objects, runs.objects);
         pruned.bytes = packs.bytes + runs.bytes;
@@ -417,12 +446,14 @@ impl Pruning<'_> {
 
     async fn packs(
         &self,
-        staying: &[CompactBackup],
+        (staying, incomplete): (&[CompactBackup], &[CompactBackup]),
         numbers: &PackNumbers,
         old_before: Timestamp,
     ) -> Result<Cleared, RepositoryError> {
         let is_used = |pack: PackId| {
-            numbers.known(pack).is_some_and(|number| staying.iter().any(|backup| backup.uses(number)))
+            numbers
+                .known(pack)
+                .is_some_and(|number| staying.iter().chain(incomplete).any(|backup| backup.uses(number)))
         };
         let unfinished = self.checkpoints(old_before).await?;
         let looked_through = &self.repository.0.looked_through;
@@ -552,8 +583,7 @@ fn describe(bad: &Unreadable) -> String {
 mod tests {
     use super::*;
     use crate::{
-        BackupKey, Cluster, Counts, GroupManifest, Limits, Location, PackUse, RepositoryConfig, Trigger,
-        pack::PackWriter,
+        BackupKey, Cluster, Counts, Limits, Location, PackUse, RepositoryConfig, Trigger, pack::PackWriter,
     };
 
     #[tokio::test]

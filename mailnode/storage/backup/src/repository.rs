@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use self::key_check::Lockout;
 use crate::{
-    BackupId, BackupInfo, BackupKey, BlobRef, Lease, Manifest, ManifestDraft, PackId, PackUse,
-    RepositoryConfig, RepositoryError, Resources,
+    BackupId, BackupInfo, BackupKey, BlobRef, Lease, Manifest, ManifestDraft, MissingPartitions, PackId,
+    PackUse, RepositoryConfig, RepositoryError, Resources,
     ancestry::{Descent, oldest_first},
     background::background,
     format::{self, FORMAT, decode, encode, instant},
@@ -80,7 +80,7 @@ pub(crate) struct Inner {
 pub struct Listing {
     /// Oldest first, by ancestry: ids and start times may be out of order.
     pub backups: Vec<BackupInfo>,
-    /// Manifests that cannot be read.
+    /// Manifests that cannot be read, and incomplete backups.
     pub unreadable: Vec<Unreadable>,
 }
 
@@ -317,9 +317,15 @@ impl Repository {
         self.0.objects.keeps_deleted().await
     }
 
-    /// Lists all backups, and the manifests that cannot be read.
+    /// Lists the complete backups, and names the others.
     pub async fn list(&self) -> Result<Listing, RepositoryError> {
-        let (backups, unreadable) = self.manifests(|manifest| manifest.info()).await?;
+        let (backups, mut unreadable) = self.manifests(|manifest| manifest.info()).await?;
+        let name = |manifest: Manifest, missing: MissingPartitions| Unreadable {
+            id: manifest.id.to_string(),
+            reason: missing.problem().unwrap_or_default(),
+        };
+        let (incomplete, damaged) = self.incomplete_manifests(name).await?;
+        unreadable.extend(incomplete.into_iter().chain(damaged));
         Ok(Listing { backups, unreadable })
     }
 
@@ -428,6 +434,13 @@ impl Repository {
     /// # Errors
     /// [`RepositoryError::LeaseLost`], or [`RepositoryError::Missing`] if a pack that it refers to does not exist.
     pub async fn finish(&self, draft: ManifestDraft, lease: &Lease) -> Result<BackupId, RepositoryError> {
+        let manifest = self.checked_manifest(draft).await?;
+        self.put_manifest(&manifest.id.object(), Kind::Manifest, &encode(&manifest), lease).await?;
+        Ok(manifest.id)
+    }
+
+    /// The manifest of a draft whose packs all exist.
+    pub(crate) async fn checked_manifest(&self, draft: ManifestDraft) -> Result<Manifest, RepositoryError> {
         let mut groups = draft.groups;
         groups.sort_unstable_by_key(|group| group.group);
         if let Some(twice) = groups.windows(2).find(|pair| pair[0].group == pair[1].group) {
@@ -448,21 +461,30 @@ impl Repository {
             version: draft.version,
         };
         self.check_packs(&manifest).await?;
-        let name = manifest.id.object();
-        let sealed = self.0.keys.seal_object(&name, Kind::Manifest, &encode(&manifest));
+        Ok(manifest)
+    }
+
+    pub(crate) async fn put_manifest(
+        &self,
+        name: &str,
+        kind: Kind,
+        plain: &[u8],
+        lease: &Lease,
+    ) -> Result<(), RepositoryError> {
+        let sealed = self.0.keys.seal_object(name, kind, plain);
         if !lease.is_valid() {
             return Err(RepositoryError::LeaseLost);
         }
-        let written = self.0.objects.put(&name, sealed.into()).await;
+        let written = self.0.objects.put(name, sealed.into()).await;
         // A failed write may still have stored the manifest. After a slow write, a prune may have started without
         // seeing it.
         if written.is_err() || !lease.is_valid() {
-            let removed = self.0.objects.discard(&name).await;
+            let removed = self.0.objects.discard(name).await;
             written?;
             removed?;
             return Err(RepositoryError::LeaseLost);
         }
-        Ok(manifest.id)
+        Ok(())
     }
 
     /// The lengths of the existing packs that `wanted` selects.

@@ -49,6 +49,7 @@ pub(crate) enum Kind {
     Tip = 14,
     Proof = 15,
     Checkpoint = 16,
+    Incomplete = 17,
 }
 
 impl Kind {

@@ -261,8 +261,8 @@ impl Verifying<'_> {
             manifest.without_packs()
         };
         let manifests = match which {
-            Which::Backup(id) => match self.repository.manifest(id).await {
-                Ok(manifest) => vec![split(manifest)],
+            Which::Backup(id) => match self.repository.any_manifest(id).await {
+                Ok((manifest, _)) => vec![split(manifest)],
                 Err(error) if error.is_damage() => {
                     self.bad.entry(id.object()).or_default().whole = Some(error.to_string());
                     Vec::new()
@@ -270,8 +270,11 @@ impl Verifying<'_> {
                 Err(error) => return Err(error),
             },
             Which::All => {
-                let (manifests, unreadable) = self.repository.manifests(split).await?;
-                for bad in unreadable {
+                let (mut manifests, unreadable) = self.repository.manifests(&mut split).await?;
+                let (incomplete, damaged) =
+                    self.repository.incomplete_manifests(|manifest, _| split(manifest)).await?;
+                manifests.extend(incomplete);
+                for bad in unreadable.into_iter().chain(damaged) {
                     self.bad.entry(format!("backups/{}", bad.id)).or_default().whole = Some(bad.reason);
                 }
                 manifests

@@ -1,8 +1,9 @@
 //! Takes a backup: one replica copies each group, and the manifest is written last. A run that fails or is dropped
-//! creates no backup, and leaves packs that the next run may reuse or a prune deletes.
+//! creates no backup, and leaves packs that the next run may reuse or a prune deletes. Beside a stopped partition it
+//! saves the others as an incomplete backup, and fails.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::Future,
     pin::Pin,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -33,6 +34,8 @@ const PAUSE: Duration = Duration::from_secs(2);
 const MAX_MOVE_ROUNDS: usize = 20;
 /// The time limit for releasing the lease, which otherwise expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The kind of problem that a node reports for a stopped replica.
+const STOPPED_PARTITION: &str = "stopped_partition";
 
 /// How a backup is made.
 #[derive(Debug, Clone)]
@@ -164,7 +167,7 @@ impl TakeError {
 ///
 /// # Errors
 /// When it is not complete: then there is none. The exception is a backup that lacks only mail which the cluster itself
-/// has lost with its base: it is kept, and the error names it.
+/// has lost with its base, or only stopped partitions: it is kept, and the error names it.
 pub async fn take(
     admin: &AdminClient,
     repository: &RepositoryConfig,
@@ -229,10 +232,13 @@ async fn within(
     let started = now();
     let all = replicas(&status)?;
     meter.begin(&all.iter().map(|group| group.group).collect::<Vec<_>>(), parent.as_ref());
-    let copier = Copier { admin, config, options, meter, cluster: &status.cluster };
+    let stopped = Mutex::default();
+    let copier = Copier { admin, config, options, meter, cluster: &status.cluster, stopped: &stopped };
     let groups = copier.copy(all, parent.as_ref().map_or(&[], |parent| parent.groups.as_slice())).await?;
     let groups = copier.add_new_partitions(groups).await?;
-    let groups = copier.follow_moves(repository, groups).await?;
+    let mut groups = copier.follow_moves(repository, groups).await?;
+    // One that stopped before it was copied again has only an outdated copy.
+    groups.retain(|copy| !stopped.lock().contains(&copy.group));
     let mut taken = taken(started, &groups);
     let resources = match &options.resources {
         Some(resources) => {
@@ -255,6 +261,16 @@ async fn within(
         resources,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
+    let stopped = Vec::from_iter(stopped.into_inner());
+    if let Some((&group, others)) = stopped.split_first() {
+        let id = repository.finish_incomplete(draft, &stopped, lease).await?;
+        let others: String = others.iter().map(|other| format!(", as has partition {other}")).collect();
+        let reason = format!(
+            "partition {group} has stopped{others}; see `quorumail status`. The other partitions are saved in the \
+             incomplete backup {id}"
+        );
+        return Err(TakeError::Group { group, reason });
+    }
     let id = repository.finish(draft, lease).await?;
     repository.check_bodies(&repository.manifest(&id).await?).await?;
     taken.id = id.to_string();
@@ -287,6 +303,8 @@ struct Copier<'a> {
     meter: &'a Meter<'a>,
     /// The cluster's uid.
     cluster: &'a str,
+    /// The partitions that are left out.
+    stopped: &'a Mutex<BTreeSet<u32>>,
 }
 
 impl Copier<'_> {
@@ -340,6 +358,10 @@ impl Copier<'_> {
                 groups.push(group);
             }
             outdated = copies.outdated_groups();
+            if !self.stopped.lock().is_empty() {
+                // A move out of a stopped partition does not end. A restore names such a mailbox.
+                return Ok(groups);
+            }
         }
         let Some(&group) = outdated.first() else { return Ok(groups) };
         let reason = format!(
@@ -349,13 +371,26 @@ impl Copier<'_> {
         Err(TakeError::Group { group, reason })
     }
 
+    /// Whether every reachable replica of the group has stopped at a command. ADR 67.
+    async fn has_stopped(self, group: u32) -> bool {
+        let Ok(status) = self.admin.cluster_status().await else { return false };
+        let problems = self.admin.node_problems(&status).await.reported;
+        let has_stopped = |node: &u64| {
+            let mut own = problems.iter().filter(|problem| problem.node == *node);
+            own.any(|problem| problem.kind == STOPPED_PARTITION && problem.group == Some(group))
+        };
+        let all = replicas(&status).unwrap_or_default();
+        all.iter().any(|held| held.group == group && held.nodes.iter().all(has_stopped))
+    }
+
     /// Uploads only what a group's copy among `parents` lacks.
     async fn copy(
         self,
-        groups: Vec<Replicas>,
+        mut groups: Vec<Replicas>,
         parents: &[GroupManifest],
     ) -> Result<Vec<GroupManifest>, TakeError> {
-        let Self { admin, config, options, meter, cluster } = self;
+        let Self { admin, config, options, meter, cluster, stopped } = self;
+        groups.retain(|held| !stopped.lock().contains(&held.group));
         let target = wire(config, options.bytes_per_second);
         let request = |group: u32| BackupGroupRequest {
             repository: Some(target.clone()),
@@ -389,6 +424,14 @@ impl Copier<'_> {
                     schedule.done(group, node);
                     finished.push(GroupManifest::decode(&bytes)?);
                     meter.done(group);
+                }
+                Err(_) if self.has_stopped(group).await => {
+                    if group == 0 {
+                        let reason = "the directory has stopped; see `quorumail status`".to_owned();
+                        return Err(TakeError::Group { group, reason });
+                    }
+                    schedule.done(group, node);
+                    stopped.lock().insert(group);
                 }
                 Err(GroupFailure::Everywhere(reason)) => return Err(TakeError::Group { group, reason }),
                 Err(GroupFailure::Here(reason)) => {

@@ -14,6 +14,7 @@ mod follow;
 mod gaps;
 mod histories;
 mod immutable;
+mod incomplete;
 mod moves;
 mod one_mailbox;
 mod prune;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorumail_backup::{
-    ArchiveEnd, BackupId, BackupInfo, Cluster, Lineage, Manifest, Repository, RepositoryError, Unreadable,
+    ArchiveEnd, BackupId, BackupInfo, Cluster, Lineage, Manifest, MissingPartitions, Repository,
+    RepositoryError, Unreadable,
 };
 use quorumail_store::Timestamp;
 
@@ -19,6 +20,8 @@ pub(super) struct Choice {
     pub(super) until: Option<Timestamp>,
     /// If the newest backup was requested: the newer ones that cannot be read, with the reasons.
     pub(super) skipped: Vec<String>,
+    /// Only a backup that was requested by name may be incomplete.
+    pub(super) missing: MissingPartitions,
 }
 
 /// Reads the manifest that is asked for. The latest state is refused if a gap in the archive hides it.
@@ -44,7 +47,10 @@ async fn select(
 ) -> Result<Choice, RestoreError> {
     if let Which::Backup(name) = &request.which {
         let id: BackupId = name.parse().map_err(|_| RestoreError::NoBackup(format!(" {name}")))?;
-        let manifest = repository.manifest(&id).await?;
+        let (manifest, missing) = repository.any_manifest(&id).await?;
+        if let Some(problem) = missing.problem().filter(|_| request.until.is_some()) {
+            return Err(RestoreError::Request(format!("no archive continues backup {id}: {problem}")));
+        }
         let until = match request.until {
             Some(Until::Latest) => {
                 latest(&repository.inventory(&manifest.cluster.uid).await?.latest_from(&manifest))?
@@ -52,7 +58,7 @@ async fn select(
             Some(Until::Instant(at)) => Some(at),
             None => None,
         };
-        return Ok(Choice { manifest, until, skipped: Vec::new() });
+        return Ok(Choice { manifest, until, skipped: Vec::new(), missing });
     }
     let (listing, named) = (repository.list().await?, request.cluster.as_deref());
     let of_cluster = match request.until {
@@ -71,7 +77,12 @@ async fn select(
     let (manifest, until) = match request.until {
         Some(Until::Instant(at)) => {
             let manifest = for_instant(repository, &of_cluster, at).await?;
-            return Ok(Choice { manifest, until: Some(at), skipped: Vec::new() });
+            return Ok(Choice {
+                manifest,
+                until: Some(at),
+                skipped: Vec::new(),
+                missing: MissingPartitions::default(),
+            });
         }
         Some(Until::Latest) => {
             let end = repository.inventory(&newest.cluster.uid).await?.latest();
@@ -82,7 +93,7 @@ async fn select(
         None => (repository.manifest(&newest.id).await?, None),
     };
     let skipped = unreadable_since(&listing.unreadable, Some(&manifest.id));
-    Ok(Choice { manifest, until, skipped })
+    Ok(Choice { manifest, until, skipped, missing: MissingPartitions::default() })
 }
 
 /// Keeps a cluster that started empty from standing in for the one that it replaced. `found` are those of `all` backups

@@ -67,6 +67,7 @@ pub async fn restore_to_files(
     let mut parts = directory.parts(request)?;
     let tally = Tally::new(progress, &parts);
     directory.report_damage(&tally);
+    directory.leave_out_missing(&mut parts, &tally);
     let groups = parts.groups(None);
     if groups.is_empty() {
         return Ok(tally.finish(&directory, begun, false));

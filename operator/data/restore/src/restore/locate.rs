@@ -2,10 +2,27 @@
 //! than the one that the backup's directory names.
 
 use quorumail_backup::LoadedMailboxes;
+use quorumail_store::PartitionId;
 
 use super::{Opened, RestoreError, Scope, Tally, scope::Parts, scratch_directory};
 
 impl Opened {
+    /// Reports and removes the mailboxes and lists of the partitions that an incomplete backup lacks.
+    pub(super) fn leave_out_missing(&self, parts: &mut Parts, tally: &Tally<'_>) {
+        let is_missing = |partition: PartitionId| self.missing.0.contains(&partition.0);
+        let mailboxes = parts.mailboxes.extract_if(.., |part| is_missing(part.partition));
+        let lists = parts.lists.extract_if(.., |list| is_missing(list.partition));
+        let mailboxes = mailboxes.map(|part| (part.to, part.partition)).inspect(|_| tally.left_out(1));
+        for (name, partition) in mailboxes.chain(lists.map(|list| (list.address.to_string(), list.partition)))
+        {
+            tally.problem(format!(
+                "the mail of {name} is in partition {partition}, which had stopped and is not in backup {}; restore \
+                 it from an earlier backup",
+                self.id()
+            ));
+        }
+    }
+
     /// Opens `groups` of the backup whose directory this is, and points each mailbox of `parts` to its whole copy. One
     /// that has none is reported and left out. If the scope is a mailbox or a folder, only that mailbox can be read.
     pub(super) async fn with_partitions(
@@ -43,6 +60,15 @@ impl Opened {
             part.partition = *partition;
             true
         });
-        Ok(Self { manifest, end, loaded: backup, repository, scratch: self.scratch.clone(), _dir: dir })
+        let missing = self.missing.clone();
+        Ok(Self {
+            manifest,
+            missing,
+            end,
+            loaded: backup,
+            repository,
+            scratch: self.scratch.clone(),
+            _dir: dir,
+        })
     }
 }

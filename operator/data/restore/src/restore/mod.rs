@@ -57,7 +57,8 @@ use std::{
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use quorumail_backup::{
-    BackupId, LoadedBackup, Manifest, ReplayEnd, Repository, RepositoryConfig, RepositoryError,
+    BackupId, LoadedBackup, Manifest, MissingPartitions, ReplayEnd, Repository, RepositoryConfig,
+    RepositoryError,
 };
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_message::Domain;
@@ -305,6 +306,7 @@ impl RestoreError {
 /// A backup that is open for reading. Its index is in a temporary directory, which is deleted on drop.
 struct Opened {
     manifest: Manifest,
+    missing: MissingPartitions,
     end: Option<ReplayEnd>,
     loaded: LoadedBackup,
     repository: Repository,
@@ -316,7 +318,7 @@ impl Opened {
     /// Opens the directory of the backup that is asked for.
     async fn new(config: &RepositoryConfig, request: &RestoreRequest) -> Result<Self, RestoreError> {
         let repository = Repository::open(config.clone()).await?;
-        let Choice { manifest, until, .. } = choose::choose(&repository, request).await?;
+        let Choice { manifest, until, missing, .. } = choose::choose(&repository, request).await?;
         let manifest = match until {
             Some(until) => repository.with_added_partitions(manifest, until).await?,
             None => manifest,
@@ -327,7 +329,7 @@ impl Opened {
             _ => until.map(ReplayEnd::Instant),
         };
         let loaded = repository.load_to(&manifest, &[0], end, dir.path()).await?;
-        Ok(Self { manifest, end, loaded, repository, scratch: request.scratch.clone(), _dir: dir })
+        Ok(Self { manifest, missing, end, loaded, repository, scratch: request.scratch.clone(), _dir: dir })
     }
 
     fn store(&self) -> &Store {
@@ -479,7 +481,7 @@ impl Chosen {
 /// When no backup matches, or the request is ambiguous.
 pub async fn choose(repository: &RepositoryConfig, request: &RestoreRequest) -> Result<Chosen, RestoreError> {
     let repository = Repository::open(repository.clone()).await?;
-    let Choice { manifest, until, skipped } = choose::choose(&repository, request).await?;
+    let Choice { manifest, until, skipped, .. } = choose::choose(&repository, request).await?;
     Ok(Chosen { backup: manifest.id, until, skipped })
 }
 
@@ -508,6 +510,10 @@ pub async fn restore(
     } else {
         false
     };
+    // The missing partitions also had a queue, whether or not they had mailboxes.
+    if let Some(problem) = directory.missing.problem().filter(|_| request.scope == Scope::Cluster) {
+        tally.problem(format!("backup {}: {problem}", directory.id()));
+    }
     let has_all = directory.loaded.damage().is_empty();
     accounts::restore(admin, &mut parts, request, was_lost, has_all, &tally).await?;
     renames::restore_history(admin, &directory.store().directory(), &parts, request).await?;
@@ -530,6 +536,7 @@ pub async fn restore(
         });
     }
     let with_queue = request.queue && request.scope == Scope::Cluster;
+    directory.leave_out_missing(&mut parts, &tally);
     let groups = parts.groups((request.scope == Scope::Cluster).then_some(&directory.manifest));
     if groups.is_empty() {
         return Ok(tally.finish(&directory, begun, request.verify));
@@ -540,6 +547,7 @@ pub async fn restore(
     if with_deleted && request.accounts {
         let source = &directory.manifest.cluster.uid;
         parts.mailboxes.extend(deleted::create_mailboxes(admin, &accounts, source, request, &tally).await?);
+        directory.leave_out_missing(&mut parts, &tally);
     }
     let opened = directory.with_partitions(&groups, &mut parts, &request.scope, &tally).await?;
     let deleted_parts: Vec<_> = parts.mailboxes.extract_if(.., |part| part.is_deleted()).collect();

@@ -74,10 +74,14 @@ pub async fn resolve_source(
         Some(_) => choose(repository, &request).await,
         None => choose_to_follow(repository, &request).await,
     };
-    let Choice { mut manifest, until, skipped } = match chosen {
+    let Choice { mut manifest, until, skipped, missing } = match chosen {
         Err(RestoreError::Ambiguous(clusters)) => return Err(SourceError::Ambiguous(clusters)),
         chosen => chosen?,
     };
+    if let Some(damage) = missing.problem() {
+        let (backup, what) = (manifest.id.to_string(), "state of the whole cluster".to_owned());
+        return Err(RestoreError::NotReadable { backup, what, damage }.into());
+    }
     let initial_partitions = manifest.initial_partitions();
     if let Some(until) = until {
         manifest = repository.with_added_partitions(manifest, until).await.map_err(RestoreError::from)?;

@@ -105,7 +105,15 @@ pub async fn salvage(
     let gaps =
         super::damage::salvage_gaps(&repository.inventory(&fence.cluster_uid).await?.latest_from(&manifest));
     let end = backup.reached().values().map(|reached| reached.at).min().map(ReplayEnd::Instant);
-    let opened = Opened { manifest, end, loaded: backup, repository, scratch: None, _dir: dir };
+    let opened = Opened {
+        manifest,
+        missing: Default::default(),
+        end,
+        loaded: backup,
+        repository,
+        scratch: None,
+        _dir: dir,
+    };
 
     let request = RestoreRequest { accounts: false, ..RestoreRequest::everything() };
     let mut parts = opened.parts(&request)?;
