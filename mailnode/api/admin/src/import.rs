@@ -214,9 +214,7 @@ impl Import {
             (_, Some(_)) => Err(Status::invalid_argument("a message is shorter than its declared size")),
             (Some(Item::Folder(folder)), None) => self.prepare(folder).await,
             (Some(Item::Message(message)), None) => {
-                if self.disk.is_nearly_full() {
-                    return Err(Status::unavailable("the disk of this node is nearly full; free some space"));
-                }
+                mailbox::require_room(&self.target.groups, &self.disk, self.target.group)?;
                 let current = self.folder.as_ref();
                 let current = current.ok_or_else(|| Status::invalid_argument("a message has no folder"))?;
                 self.coming = Some(Coming::new(message, current));

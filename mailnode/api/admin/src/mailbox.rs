@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use quorumail_access::groups::{self, Groups};
+use quorumail_access::{
+    disk::Disk,
+    groups::{self, Groups},
+};
 use quorumail_consensus::GroupId;
 use quorumail_message::Address;
 use quorumail_proto::admin::MailFolder;
@@ -54,6 +57,15 @@ pub(crate) fn retained(groups: &Groups, id: MailboxId) -> Option<Arc<MailboxReco
     let deleted =
         directory.deleted_mailbox(id).filter(|deleted| directory.kept_until(deleted) > groups::now());
     deleted.map(|deleted| deleted.record).or_else(|| directory.mailbox(id))
+}
+
+/// Refuses to add mail to a partition while this node or a majority of the partition has no space for it.
+pub(crate) fn require_room(groups: &Groups, disk: &Disk, group: GroupId) -> Result<(), Status> {
+    if groups.has_room(disk, group) {
+        return Ok(());
+    }
+    let whose = if disk.is_nearly_full() { "this node" } else { "another node" };
+    Err(Status::unavailable(format!("the disk of {whose} is nearly full; free some space")))
 }
 
 /// Where the mailbox with this address is, or the archive of the mailing list with this address.

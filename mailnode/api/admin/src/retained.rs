@@ -123,9 +123,6 @@ impl RetainedMail for RetainedMailService {
         request: Request<Streaming<DeletedMessagePiece>>,
     ) -> Result<Response<RestoreDeletedMessageResponse>, Status> {
         require_level(&self.groups)?;
-        if self.disk.is_nearly_full() {
-            return Err(Status::unavailable("the disk of this node is nearly full; free some space"));
-        }
         let mut stream = request.into_inner();
         let Some(DeletedMessagePiece { identity, address, message: Some(message), body, held }) =
             stream.message().await?
@@ -138,6 +135,7 @@ impl RetainedMail for RetainedMailService {
             return Err(Status::invalid_argument("the body does not have the announced size"));
         }
         let (group, mailbox) = mailbox::place(&self.groups, &address).await?;
+        mailbox::require_room(&self.groups, &self.disk, group)?;
         if held {
             self.groups.directory_is_current().await.map_err(unreadable)?;
             if !self.groups.directory().has_legal_hold(mailbox) {

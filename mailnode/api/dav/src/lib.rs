@@ -31,7 +31,7 @@ use axum::{
     routing::any,
 };
 use bytes::Bytes;
-use quorumail_access::{auth::Service, read_scope};
+use quorumail_access::{auth::Service, groups::Groups, read_scope};
 use quorumail_calendars::{Account, Error, MAX_ITEM_BYTES};
 use quorumail_pipeline::Pipeline;
 use quorumail_session::Gate;
@@ -112,7 +112,9 @@ async fn respond(
     let (pipeline, method) = (Arc::clone(&dav.pipeline), request.method.as_str());
     if method == "OPTIONS" {
         return Ok([(header::ALLOW, METHODS)].into_response());
-    } else if matches!(method, "PUT" | "MKCOL" | "MKCALENDAR") && pipeline.disk.is_nearly_full() {
+    } else if matches!(method, "PUT" | "MKCOL" | "MKCALENDAR")
+        && !pipeline.groups.has_room(&pipeline.disk, Groups::group(user.partition))
+    {
         return Err(Error::Unavailable.into());
     }
     let account = Account::new(&pipeline.groups, user)?;

@@ -53,7 +53,7 @@ use quorumail_memory::Budget;
 use quorumail_message::Domain;
 use quorumail_pipeline::Pipeline;
 use quorumail_session::{Gate, User};
-use quorumail_store::MAILBOX_DATA_LEVEL;
+use quorumail_store::{MAILBOX_DATA_LEVEL, MailboxRecord};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use crate::{calendar::feeds::refresh_feeds, limits::OpenRequests};
@@ -99,6 +99,11 @@ pub fn routes(jmap: Arc<Jmap>) -> Router {
 impl Jmap {
     pub(crate) fn memory(&self) -> &Arc<Budget> {
         self.groups.memory()
+    }
+
+    /// Whether there is space for new data of this account.
+    pub(crate) fn has_room_for(&self, account: &MailboxRecord) -> bool {
+        self.groups.has_room(&self.mailboxes.disk, Groups::group(account.partition))
     }
 
     /// Bytes of an API request. One client's may not take all the memory for responses.

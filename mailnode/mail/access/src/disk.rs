@@ -4,7 +4,8 @@
 //! new mail (SMTP 452, IMAP NO), while reading, flags, deletions and deliveries under way go on. At the second mark
 //! it takes no commands any more and hands its leads over. What leaders with room have committed it still follows, down
 //! to half of the second mark: what is left then belongs to votes, checkpoints and compaction. All of it ends by itself
-//! once there is room again.
+//! once there is room again. The other nodes refuse new mail too, for the partitions that cannot commit without such a
+//! node; see [`Groups::has_room`](crate::groups::Groups::has_room).
 
 use std::{
     path::{Path, PathBuf},
@@ -23,6 +24,8 @@ use tokio_util::sync::CancellationToken;
 /// How often the disk is looked at: at a few hundred megabytes a second it does not fill from the first mark to the
 /// second in this time.
 const LOOK: Duration = Duration::from_secs(1);
+/// The interval below twice the first mark. The peers learn of that mark a second or two later, and send mail until then.
+const CLOSE_LOOK: Duration = Duration::from_millis(250);
 /// The first mark, in free bytes, unless configured; on a small disk a share of its size.
 const NO_NEW_MAIL: u64 = 1 << 30;
 /// The second mark.
@@ -119,7 +122,7 @@ impl Disk {
         disk.look();
         let watched = Arc::clone(&disk);
         tokio::spawn(async move {
-            while stop.run_until_cancelled(poll_pause(LOOK)).await.is_some() {
+            while stop.run_until_cancelled(poll_pause(watched.look_interval())).await.is_some() {
                 let disk = Arc::clone(&watched);
                 // Fails only when the runtime stops.
                 let _ = tokio::task::spawn_blocking(move || disk.look()).await;
@@ -157,6 +160,11 @@ impl Disk {
     /// Follows [`Disk::room`].
     pub fn changes(&self) -> watch::Receiver<Room> {
         self.room.subscribe()
+    }
+
+    fn look_interval(&self) -> Duration {
+        let mark = Marks::new(self.configured, self.size()).no_new_mail;
+        if self.free() / 2 < mark { CLOSE_LOOK } else { LOOK }
     }
 
     fn look(&self) {

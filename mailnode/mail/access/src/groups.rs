@@ -21,7 +21,7 @@ use quorumail_store::{
     Timestamp, UploadId, compression, decode_outcome, fetching_query,
 };
 
-use crate::{empty_volumes::RecordedUid, read_scope};
+use crate::{disk::Disk, empty_volumes::RecordedUid, read_scope};
 
 /// The group that holds the directory.
 pub const DIRECTORY: GroupId = GroupId(0);
@@ -523,10 +523,10 @@ impl Groups {
     }
 
     /// Where a message is queued: in turn over the partitions that this node leads, because then it is written by the
-    /// node that will deliver it; over all when it leads none. Stopped partitions are left out.
+    /// node that will deliver it; over all when it leads none. Those that are stopped or lack room are left out.
     pub fn queue_partition(&self) -> GroupId {
         let turn = self.spread.fetch_add(1, Ordering::Relaxed);
-        let takes_mail = |group: &GroupId| *group != DIRECTORY && self.consensus.stopped_at(*group).is_none();
+        let takes_mail = |group: &GroupId| *group != DIRECTORY && self.takes_mail(*group);
         let mut led: Vec<GroupId> = self.consensus.led_groups().into_iter().filter(takes_mail).collect();
         if led.is_empty() {
             led = self.partitions().filter(takes_mail).collect();
@@ -534,6 +534,16 @@ impl Groups {
         let count = if led.is_empty() { u64::from(self.partition_count()) } else { led.len() as u64 };
         let chosen = u32::try_from(turn % count).expect("there are fewer than 2^32 partitions");
         led.get(chosen as usize).copied().unwrap_or(GroupId(chosen + 1))
+    }
+
+    fn takes_mail(&self, group: GroupId) -> bool {
+        !self.consensus.is_stopped(group) && !self.consensus.lacks_room(group)
+    }
+
+    /// Whether new mail for a partition is admitted: both this node's `disk` and a majority of the partition's voters
+    /// have space for it.
+    pub fn has_room(&self, disk: &Disk, group: GroupId) -> bool {
+        !disk.is_nearly_full() && !self.consensus.lacks_room(group)
     }
 }
 

@@ -183,7 +183,8 @@ impl Cluster for LocalNode {
     }
 
     fn has_room(&self, partition: PartitionId) -> bool {
-        !(self.disk.is_nearly_full() && self.groups.consensus.holds(Groups::group(partition)))
+        let (consensus, group) = (&self.groups.consensus, Groups::group(partition));
+        !(consensus.lacks_room(group) || (self.disk.is_nearly_full() && consensus.holds(group)))
     }
 
     fn observe(&self, event: Event) {

@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorumail_access::groups::{self, CommandFailure};
+use quorumail_access::groups::{self, CommandFailure, Groups};
 use quorumail_authentication::{self as authentication, results, suspect};
 use quorumail_lists::group;
 use quorumail_message::{Address, MailParameters, Received, headers};
@@ -108,7 +108,7 @@ impl Pipeline {
         arrival: &mut Arrival,
     ) -> Result<Accepted, Rejection> {
         let AcceptRequest { id, handling, mut envelope, mut parameters, mut body, .. } = request;
-        if self.disk.is_nearly_full() {
+        if !self.has_room_for(&envelope, handling) {
             // RFC 3463 3.4: mail system full.
             return Err(reject(452, "4.3.1", "insufficient system storage, try again later"));
         }
@@ -256,6 +256,27 @@ impl Pipeline {
             return Ok(accepted);
         }
         self.enqueue(&request, &directory, &results, None).await
+    }
+
+    /// Whether there is space on this node, for a queue entry, and in the partitions of the local recipients.
+    fn has_room_for(&self, envelope: &Envelope, handling: Handling) -> bool {
+        if !self.disk.is_nearly_full() && self.groups.consensus.all_have_room() {
+            return true;
+        }
+        let has_room = |group| self.groups.has_room(&self.disk, group);
+        let can_queue = match handling {
+            Handling::Plain => self.groups.partitions().any(has_room),
+            Handling::Once(group) | Handling::Repeatable(group) | Handling::Delayed(group, _) => {
+                has_room(group)
+            }
+        };
+        let directory = self.groups.directory();
+        let can_store = |recipient| match directory.resolve_from(recipient, envelope.user.as_ref()) {
+            Resolution::Mailbox(mailbox) => has_room(Groups::group(mailbox.partition)),
+            Resolution::List(list, _) => has_room(Groups::group(list.partition)),
+            Resolution::NoSuchUser | Resolution::NotLocal => true,
+        };
+        can_queue && envelope.recipients.iter().all(can_store)
     }
 
     /// Checks mail from another system. Returns the header fields with the results (empty without a check), and

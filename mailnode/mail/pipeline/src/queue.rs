@@ -390,6 +390,12 @@ impl DeliveryQueue {
         keeps: bool,
     ) -> Result<bool, LocalFailure> {
         let Outbox { mailbox, entry, body, command, .. } = outbox;
+        // While other partitions admit mail, their lists and forwards would fill this one. Otherwise the queue drains.
+        let lacks_room = |group| self.groups.consensus.lacks_room(group);
+        if keeps && lacks_room(Groups::group(mailbox.partition)) && !self.groups.partitions().all(lacks_room)
+        {
+            return Err(LocalFailure::Unavailable("the volumes of the partition are nearly full".to_owned()));
+        }
         let reverse_path = entry.reverse_path.as_ref();
         let top = local::delivery_fields(reverse_path, std::slice::from_ref(recipient), mailbox);
         let mut message = Bytes::from([top.as_bytes(), body].concat());

@@ -199,11 +199,9 @@ pub(super) async fn append(
     request: AppendDeskMailRequest,
 ) -> Result<DeskMessage, Status> {
     let (groups, id) = (&pipeline.groups, CommandId(parse_id(&request.id)?));
-    if pipeline.disk.is_nearly_full() {
-        return Err(Status::unavailable("the disk of this node is nearly full; free some space"));
-    }
     let record = mailbox::record(groups, &request.desk).await?;
     let (group, mailbox) = (Groups::group(record.partition), record.id);
+    mailbox::require_room(groups, &pipeline.disk, group)?;
     if (Reader { groups, group, mailbox }).folder(FOLDER).await?.is_none() {
         let create = Op::CreateFolder { mailbox, folder: FOLDER.to_owned(), special_use: None };
         match groups.propose(group, groups::random_command(), create, Bytes::new(), TIMEOUT).await {

@@ -100,7 +100,7 @@ async fn update_due(jmap: &Jmap, owner: Arc<MailboxRecord>) -> Result<(), Error>
 
 /// A problem of the feed is no error: it is stored with the calendar.
 async fn update(jmap: &Jmap, calendar: &Collection, only_if_due: bool) -> Result<(), Error> {
-    if jmap.mailboxes.disk.is_nearly_full() {
+    if !jmap.has_room_for(&calendar.owner) {
         return Err(Error::Unavailable);
     }
     let _permit = timeout(TIMEOUT, REFRESHES.acquire()).await.map_err(|_| Error::Unavailable)?;

@@ -39,7 +39,7 @@ async fn begin<T: DeserializeOwned>(call: &Call<'_>, mut args: Args) -> Result<(
 }
 
 fn require_space(call: &Call<'_>) -> Result<(), Error> {
-    if call.jmap.mailboxes.disk.is_nearly_full() { Err(Error::Unavailable) } else { Ok(()) }
+    if call.jmap.has_room_for(&call.user.account) { Ok(()) } else { Err(Error::Unavailable) }
 }
 
 /// `OWNER/KIND/ID`, with the id of the owner's account.

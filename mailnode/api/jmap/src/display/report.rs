@@ -62,7 +62,7 @@ async fn notify_desk(account: &Account, email: &Email) -> Result<bool, MailboxEr
     let jmap = &account.jmap;
     let Some(address) = support::desk_address(&jmap.groups, &account.user).await? else { return Ok(false) };
     let Some(desk) = jmap.groups.directory().owner(&address) else { return Ok(false) };
-    if jmap.mailboxes.disk.is_nearly_full() {
+    if !jmap.has_room_for(&desk) {
         return Err(MailboxError::Unavailable);
     }
     let blob = blobs::find(account, &email.id).await?.ok_or(MailboxError::NonExistent)?;

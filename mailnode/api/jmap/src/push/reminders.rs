@@ -144,7 +144,7 @@ async fn push(
 
 /// Returns false if it is worth a retry. The message goes straight to the INBOX, so no rule can send it elsewhere.
 async fn mail(jmap: &Jmap, user: &MailboxRecord, reminder: &Reminder) -> bool {
-    if jmap.mailboxes.disk.is_nearly_full() {
+    if !jmap.has_room_for(user) {
         return false;
     }
     let hash = quorumail_text::content_hash(format!("reminder {} {}", user.id.0, reminder.id).as_bytes());

@@ -171,10 +171,10 @@ impl Mailbox {
         internal_date: Timestamp,
         body: Bytes,
     ) -> Result<(), MailboxError> {
-        self.room_for_mail()?;
         let all = old.iter().map(|(folder, ..)| *folder).chain(folders.iter().copied());
         let places = self.places(all.collect(), Rights::INSERT).await?;
         let (home, _) = places.values().next().ok_or(MailboxError::NonExistent)?;
+        self.room_for_mail(home.group)?;
         let mut edits: Vec<_> = folders
             .iter()
             .map(|key| &places[key])
@@ -254,7 +254,7 @@ impl Mailbox {
                 if is_move {
                     source.require(REMOVAL_RIGHTS)?;
                 } else {
-                    self.room_for_mail()?;
+                    self.room_for_mail(target.group)?;
                 }
                 MessageEdit::Copy { folder, uids, to: *to, is_move, add, remove, rights: target.rights }
             }

@@ -236,7 +236,7 @@ impl Mailbox {
         date: Option<Timestamp>,
         body: Bytes,
     ) -> Result<(UidValidity, Uid), MailboxError> {
-        self.room_for_mail()?;
+        self.room_for_mail(place.group)?;
         let op = Op::Append {
             mailbox: place.mailbox,
             folder: folder.to_owned(),
@@ -275,9 +275,9 @@ impl Mailbox {
         record.filter(|r| !r.suspended && r.permissions.login).ok_or(MailboxError::Unavailable)
     }
 
-    /// Refuses what adds mail while the disk here is nearly full.
-    fn room_for_mail(&self) -> Result<(), MailboxError> {
-        if self.disk.is_nearly_full() { Err(MailboxError::Unavailable) } else { Ok(()) }
+    /// Refuses what adds mail to a partition while it, or the disk here, is nearly full.
+    fn room_for_mail(&self, group: GroupId) -> Result<(), MailboxError> {
+        if self.groups.has_room(&self.disk, group) { Ok(()) } else { Err(MailboxError::Unavailable) }
     }
 
     async fn propose(&self, op: Op, body: Bytes) -> Result<Applied, MailboxError> {

@@ -89,7 +89,7 @@ impl<'a> AppendTransaction<'a> {
             )));
         }
         let (mailbox, group) = (self.mailbox, self.place.group);
-        mailbox.room_for_mail()?;
+        mailbox.room_for_mail(group)?;
         let mut uploads = Vec::with_capacity(messages.len());
         for NewMessage { flags, date, body } in messages {
             let (upload, internal_date) = (UploadId(rand::random()), date.unwrap_or_else(groups::now));

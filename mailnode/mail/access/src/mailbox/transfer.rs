@@ -47,7 +47,7 @@ impl Mailbox {
             return Ok(copies);
         }
         if !remove {
-            self.room_for_mail()?;
+            self.room_for_mail(target.group)?;
         }
         let Place { group, mailbox, .. } = target;
         let quota = self.quota_of(&target)?;

@@ -33,7 +33,7 @@ struct Entry {
 impl Mailbox {
     /// Stores a file on a majority of the partition's replicas. It does not count against the quota.
     pub async fn store_upload(&self, content: Bytes) -> Result<UploadId, MailboxError> {
-        self.room_for_mail()?;
+        self.room_for_mail(self.group)?;
         let size = u32::try_from(content.len()).map_err(|_| MailboxError::OverQuota)?;
         let expires = groups::now().plus_millis(UPLOAD_LIFETIME.as_millis() as i64);
         let (upload, home) = (UploadId(rand::random()), self.home()?);

@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status};
 use crate::api::node::Consensus;
 use crate::health::probes;
 use crate::health::problems::{Problem, ProblemKind};
+use crate::machine::GroupId;
 use crate::node_core::Core;
 use crate::snapshots::offers::OfferService;
 use crate::transport::lane::check_node;
@@ -42,6 +43,17 @@ impl Consensus {
     /// is not [ready](Consensus::ready) then, and the server closes its sessions.
     pub fn unfit(&self) -> Option<String> {
         self.0.core.fitness.unfit()
+    }
+
+    /// Whether the group could commit new mail only with a node that has a [`ProblemKind::FullDisk`], as the nodes
+    /// with its replicas have last reported. Nodes before version 0.6.0 count as having space.
+    pub fn lacks_room(&self, group: GroupId) -> bool {
+        self.0.core.fitness.cluster().reports().any(|report| report.without_room.contains(&group.0))
+    }
+
+    /// Whether no group [lacks room](Consensus::lacks_room).
+    pub fn all_have_room(&self) -> bool {
+        self.0.core.fitness.cluster().reports().all(|report| report.without_room.is_empty())
     }
 
     /// Resolves once this node has had no leader, and has heard no majority, for some seconds. It would not learn of

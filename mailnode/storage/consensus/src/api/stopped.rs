@@ -65,6 +65,14 @@ impl Consensus {
         self.0.core.group(group)?.stopped_at()
     }
 
+    /// Whether this node's replica of the group has stopped or, if it has none, the replica on any other node.
+    pub fn is_stopped(&self, group: GroupId) -> bool {
+        match self.0.core.group(group) {
+            Some(replica) => replica.stopped_at().is_some(),
+            None => self.0.core.fitness.cluster().reports().any(|report| report.stopped.contains(&group.0)),
+        }
+    }
+
     /// The commands at which this node's replicas have stopped. Usually there is none.
     pub fn stopped_commands(&self) -> BoxFuture<'_, Vec<Bytes>> {
         Box::pin(async move {

@@ -79,6 +79,13 @@ impl ClusterHealth {
         candidates
     }
 
+    /// Whether a commit needs a node whose volume is full. A silent voter cannot stand in for that node.
+    pub(crate) fn lacks_room(&self, voters: &[NodeId]) -> bool {
+        let reports = || voters.iter().filter_map(|voter| self.report(*voter));
+        let with_room = reports().filter(|report| !report.is_full).count();
+        with_room <= voters.len() / 2 && reports().any(|report| report.is_full)
+    }
+
     fn accepts_leadership(&self, node: NodeId) -> bool {
         self.report(node).is_some_and(|report| report.accepts_leadership)
     }
@@ -111,6 +118,19 @@ mod tests {
         assert_eq!(health.better_leaders(1, vec![0, 2]), [2]);
         assert!(health.better_leaders(2, vec![0, 1]).is_empty());
         assert!(!health.is_cut_off(0, &VOTERS));
+    }
+
+    #[test]
+    fn a_group_lacks_room_if_it_can_commit_only_with_a_full_node() {
+        let lacks_room = |full: &[bool]| {
+            let reports = (0..).zip(full).map(|(node, &is_full)| message!(HealthReport { node, is_full }));
+            reports.collect::<ClusterHealth>().lacks_room(&VOTERS)
+        };
+        assert!(lacks_room(&[false, true, true]));
+        assert!(lacks_room(&[false, true]), "the third voter is down");
+        assert!(!lacks_room(&[false, false, true]) && !lacks_room(&[false, false]));
+        assert!(!lacks_room(&[false]), "a lost majority is no matter of space");
+        assert!(!lacks_room(&[false, false, true, true, true]), "nodes 3 and 4 are no voters");
     }
 
     #[test]

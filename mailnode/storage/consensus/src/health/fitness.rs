@@ -100,8 +100,8 @@ impl Judge {
         if core.fitness.take_step_down() || has_broken_link || fault.is_some() {
             self.probation.note(now);
         }
-        let is_full = core.problems.has(ProblemKind::FullDisk);
-        self.is_full_since = is_full.then(|| self.is_full_since.unwrap_or(now));
+        own.without_room = without_room(core, &cluster);
+        self.is_full_since = own.is_full.then(|| self.is_full_since.unwrap_or(now));
         // A node that starts with a full disk has no clients to keep.
         let is_just_full =
             self.has_served && self.is_full_since.is_some_and(|since| now - since < FULL_DISK_DELAY);
@@ -166,6 +166,12 @@ impl Judge {
             long_syncs: core.disk.long_syncs(now),
             freezes: self.freezes.count(now),
             lag_ms: u32::try_from(self.lag.longest().as_millis()).unwrap_or(u32::MAX),
+            is_full: core.problems.has(ProblemKind::FullDisk),
+            stopped: core
+                .groups()
+                .iter()
+                .filter_map(|group| group.stopped_at().map(|_| group.id.0))
+                .collect(),
         })
     }
 
@@ -248,4 +254,14 @@ fn bad_disk(core: &Core, is_overloaded: bool) -> Option<String> {
         (core.disk.is_stuck() && !is_overloaded, "this node's disk takes seconds to sync"),
     ];
     faults.into_iter().find(|(is_present, _)| *is_present).map(|(_, reason)| reason.to_owned())
+}
+
+/// The groups with a replica here that could commit new mail only with a full node.
+fn without_room(core: &Core, cluster: &ClusterHealth) -> Vec<u32> {
+    if !cluster.reports().any(|report| report.is_full) {
+        return Vec::new();
+    }
+    let mut groups = core.active_groups();
+    groups.retain(|group| cluster.lacks_room(&group.membership().voter_ids().collect::<Vec<_>>()));
+    groups.iter().map(|group| group.id.0).collect()
 }

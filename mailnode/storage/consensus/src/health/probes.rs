@@ -17,6 +17,7 @@ use tonic::transport::Channel;
 
 use crate::health::lag;
 use crate::health::link_health::{ProbeOutcome, ProbeSize};
+use crate::health::problems::ProblemKind;
 use crate::machine::NodeId;
 use crate::node_core::Core;
 use crate::transport::lane::{ForNode, status_text};
@@ -75,7 +76,10 @@ pub(crate) fn answer(core: &Core, request: ProbeRequest) -> ProbeReply {
 }
 
 fn own_report(core: &Core) -> Option<HealthReport> {
-    core.fitness.cluster().report(core.config.node).cloned()
+    let mut report = core.fitness.cluster().report(core.config.node).cloned()?;
+    // Not that of the last verdict, because the peers fill this volume until they know.
+    report.is_full = core.problems.has(ProblemKind::FullDisk);
+    Some(report)
 }
 
 /// A version before 0.5.0 reports nothing. It is taken to be healthy while it answers.
