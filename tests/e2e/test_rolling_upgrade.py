@@ -247,7 +247,7 @@ def test_with_keep_rollback_a_finished_upgrade_is_rolled_back_under_load(tmp_pat
             set_accounts(dev, names)
             mail.wait_for(lambda: "until" in dev.status()["rollback"], within=60, every=1, what="the end of the hold")
             held = dev.status()["rollback"]
-            assert held["possible"] and "mailing lists of the type Group" in held["waitingFeatures"], held
+            assert held["possible"] and "out of stopped or full partitions" in held["waitingFeatures"][0], held
             assert 3400 < seconds(held["until"]) - time.time() <= 3600
             moved = move_alice(dev)
             assert moved.returncode == 0 and json.loads(moved.stdout)["state"] == "moved", moved

@@ -203,7 +203,14 @@ pub(crate) async fn expect(groups: &Groups, seconds: u64) -> Result<(), Status> 
     told.await.map(drop).map_err(failed)
 }
 
-async fn propose(groups: &Groups, op: Op, extension: &[u8], legal_hold: bool) -> DirectoryResult {
+async fn propose(groups: &Groups, mut op: Op, extension: &[u8], legal_hold: bool) -> DirectoryResult {
+    match &mut op {
+        Op::PutMailbox { record, .. } | Op::PutForwardingMailbox { record, .. } => {
+            record.partition = groups.new_account_partition();
+        }
+        Op::PutArchivedList { record, .. } => record.partition = groups.new_account_partition(),
+        _ => {}
+    }
     let opens: Option<fn(MailboxId) -> Op> = match op {
         Op::PutMailbox { .. } | Op::PutForwardingMailbox { .. } => Some(Op::OpenMailbox),
         Op::PutArchivedList { archive: true, .. } => Some(|id| Op::OpenArchive(ListId(id.0))),

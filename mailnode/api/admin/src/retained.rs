@@ -51,7 +51,8 @@ pub(crate) async fn restore_mailbox(
 ) -> Result<Response<RestoreDeletedMailboxResponse>, Status> {
     require_level(groups)?;
     let settings = request.mailbox.unwrap_or_default();
-    let (record, _, remainder) = quorumail_settings::split(settings).map_err(Status::invalid_argument)?;
+    let (mut record, _, remainder) = quorumail_settings::split(settings).map_err(Status::invalid_argument)?;
+    record.partition = groups.new_account_partition();
     let operation = Operation::RestoreDeletedMailbox {
         identity: parse_identity(&request.identity)?,
         record,

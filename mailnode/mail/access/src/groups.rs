@@ -17,8 +17,8 @@ use quorumail_memory::Budget;
 use quorumail_opaque::boxed;
 use quorumail_store::{
     ACCOUNTS_LEVEL, Applied, COMPRESSION_LEVEL, Command, CommandId, Directory, Founding, Op, Operation,
-    PartitionId, Proposal, Query, QueueClass, QueueId, RESTORING_LEVEL, Refusal, Reply, Store, TAGGED_LEVEL,
-    Timestamp, UploadId, compression, decode_outcome, fetching_query,
+    PLACEMENT_LEVEL, PartitionId, Proposal, Query, QueueClass, QueueId, RESTORING_LEVEL, Refusal, Reply,
+    Store, TAGGED_LEVEL, Timestamp, UploadId, compression, decode_outcome, fetching_query,
 };
 
 use crate::{disk::Disk, empty_volumes::RecordedUid, read_scope};
@@ -534,6 +534,18 @@ impl Groups {
         let count = if led.is_empty() { u64::from(self.partition_count()) } else { led.len() as u64 };
         let chosen = u32::try_from(turn % count).expect("there are fewer than 2^32 partitions");
         led.get(chosen as usize).copied().unwrap_or(GroupId(chosen + 1))
+    }
+
+    /// The `partition` for the record of a mailbox or list that may be new. While some partitions are stopped or lack
+    /// room, it is one of the others, in turn. Otherwise it is 0, which leaves the choice to the store.
+    pub fn new_account_partition(&self) -> PartitionId {
+        let (serving, avoided): (Vec<_>, Vec<_>) =
+            self.partitions().partition(|group| self.takes_mail(*group));
+        if avoided.is_empty() || serving.is_empty() || self.consensus.level() < PLACEMENT_LEVEL {
+            return PartitionId(0);
+        }
+        let turn = self.spread.fetch_add(1, Ordering::Relaxed) % serving.len() as u64;
+        PartitionId(serving[turn as usize].0)
     }
 
     fn takes_mail(&self, group: GroupId) -> bool {

@@ -29,7 +29,7 @@ const SPOILT: [(&str, Spoil, &[&str]); 12] = [
     (
         "a higher format level",
         |dir| replace(dir, "identity.yaml", "level: ", "level: 9"),
-        &["format level 9", "levels 1 to 6", "run the version that ran before or a later one"],
+        &["format level 9", "levels 1 to 7", "run the version that ran before or a later one"],
     ),
     (
         "another cluster's",

@@ -21,7 +21,8 @@ pub enum Op {
     DeleteDomain(Domain),
     /// Makes or changes a mailbox. `id` and `partition` of the record are ignored: a new mailbox gets the next id and
     /// the partition (1..=`partitions`) with the fewest mailboxes; an address deleted less than its grace period ago
-    /// gets its old id, partition and so its mail back.
+    /// gets its old id, partition and so its mail back. From [`PLACEMENT_LEVEL`](crate::PLACEMENT_LEVEL) on, a new
+    /// mailbox gets the record's `partition` if that is among 1..=`partitions`.
     PutMailbox {
         /// What it should be.
         record: MailboxRecord,

@@ -195,7 +195,8 @@ pub(crate) fn put_list(
         let id = ListId(next_mailbox(txn)?.0);
         // Lists are few and their posts short-lived, so the id spreads them well enough without counting.
         let home = (id.0 % u64::from(partitions)) + 1;
-        let partition = PartitionId(u32::try_from(home).expect("there are fewer than 2^32 partitions"));
+        let home = PartitionId(u32::try_from(home).expect("there are fewer than 2^32 partitions"));
+        let partition = chosen_partition(txn, record.partition, partitions).unwrap_or(home);
         record.update(|record| (record.id, record.partition) = (id, partition));
     }
     let had = old.iter().flat_map(|old| &old.members).map(|member| &member.address);
@@ -464,8 +465,20 @@ pub(crate) fn next_mailbox(txn: &mut Txn<'_>) -> Result<MailboxId, Stop> {
     Ok(MailboxId(counters.last_mailbox))
 }
 
-/// The partition with the fewest mailboxes, and among equals the lowest number.
-pub(crate) fn emptiest_partition(txn: &Txn<'_>, partitions: u32) -> Result<PartitionId, Stop> {
+/// The partition in a new record, if the proposer has chosen one. Only it knows which partitions serve.
+fn chosen_partition(txn: &Txn<'_>, proposed: PartitionId, partitions: u32) -> Option<PartitionId> {
+    (txn.level >= crate::PLACEMENT_LEVEL && (1..=partitions).contains(&proposed.0)).then_some(proposed)
+}
+
+/// The chosen partition, or else the one with the fewest mailboxes, and among equals the lowest number.
+pub(crate) fn place_mailbox(
+    txn: &Txn<'_>,
+    proposed: PartitionId,
+    partitions: u32,
+) -> Result<PartitionId, Stop> {
+    if let Some(chosen) = chosen_partition(txn, proposed, partitions) {
+        return Ok(chosen);
+    }
     let mut best = (u64::MAX, 0);
     for partition in 1..=partitions {
         best = best.min((count(txn, &keys::partition(partition))?, partition));

@@ -10,8 +10,8 @@ use crate::{
     database::txn::Txn,
     directory::{
         accounts::{
-            MAX_ALIASES, MAX_PARTITIONS, add, address_key, check_domain, claim_addresses, emptiest_partition,
-            mailbox_entry, next_mailbox, publish_change, put_entry, read, release_address, sorted, write,
+            MAX_ALIASES, MAX_PARTITIONS, add, address_key, check_domain, claim_addresses, mailbox_entry,
+            next_mailbox, place_mailbox, publish_change, put_entry, read, release_address, sorted, write,
         },
         credentials, entries,
         epochs::{self, Sessions},
@@ -66,7 +66,7 @@ pub(crate) fn put_mailbox(
         (old.record.id, old.record.partition)
     } else {
         let id = reserved_ids::take_or_next(txn, &record.address)?;
-        let partition = emptiest_partition(txn, partitions)?;
+        let partition = place_mailbox(txn, record.partition, partitions)?;
         add(txn, keys::partition(partition.0), 1)?;
         (id, partition)
     };
@@ -212,7 +212,7 @@ pub(crate) fn restore_deleted(
             return Ok(Applied::Done);
         }
     }
-    let (id, partition) = (next_mailbox(txn)?, emptiest_partition(txn, partitions)?);
+    let (id, partition) = (next_mailbox(txn)?, place_mailbox(txn, record.partition, partitions)?);
     add(txn, keys::partition(partition.0), 1)?;
     record.update(|record| {
         (record.id, record.partition) = (id, partition);

@@ -106,6 +106,35 @@ fn a_put_revives_only_the_mailbox_of_the_same_holder() {
 }
 
 #[test]
+fn the_proposer_chooses_the_partition_only_of_a_new_account_and_only_from_its_level_on() {
+    let mut office = Office::new();
+    let mut place = |level, name: &str, chosen| {
+        office.level = level;
+        let (partition, mailbox) = (PartitionId(chosen), address(&format!("{name}@a.org")));
+        let list = ListRecord { partition, ..record(&format!("{name}-list@a.org"), &[]) };
+        let ops = [
+            Op::PutMailbox {
+                record: MailboxRecord { partition, ..MailboxRecord::new(mailbox) },
+                partitions: 4,
+            },
+            Op::PutArchivedList { record: list, partitions: 4, archive: false },
+        ];
+        ops.map(|op| {
+            match office.apply(|id, at, level| Command { id, at, op, body: Bytes::new() }.encode_at(level)) {
+                Ok(Applied::Mailbox { partition, .. }) => partition.0,
+                other => panic!("{other:?}"),
+            }
+        })
+    };
+    // Alice and Bob are in partitions 1 and 2, and a list's partition follows from its id.
+    assert_eq!(place(PLACEMENT_LEVEL - 1, "early", 1), [3, 2]);
+    assert_eq!(place(PLACEMENT_LEVEL, "chosen", 1), [1, 1]);
+    assert_eq!(place(PLACEMENT_LEVEL, "chosen", 4), [1, 1]);
+    assert_eq!(place(PLACEMENT_LEVEL, "unchosen", 0), [4, 2]);
+    assert_eq!(place(PLACEMENT_LEVEL, "beyond", 5), [2, 4]);
+}
+
+#[test]
 fn a_banned_sender_means_one_account_apart_from_its_membership() {
     let mut office = Office::new();
     office.level = GROUPS_LEVEL;
