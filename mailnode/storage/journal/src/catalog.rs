@@ -13,6 +13,7 @@ use crate::{
     disk::{Disk, DiskFile},
     failure::{self, Failure},
     format::{SegmentHeader, encode_floor},
+    loss::Reservation,
     segment::{self, Salts, UNFINISHED},
 };
 
@@ -146,6 +147,9 @@ impl Catalog {
         self.disk.rename(&initial_name, &segment::name(number))?;
         self.disk.sync_dir()?;
         let known = SegmentMeta { bytes: file.len()?, records: None, sealed: false };
+        if header.class == Class::Log {
+            Reservation { segment: number, bytes: known.bytes }.record(&*self.disk)?;
+        }
         let mut state = self.state.lock();
         state.insert(number, known);
         if reused {

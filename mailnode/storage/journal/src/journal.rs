@@ -13,14 +13,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::{
-    Class, KeepError, OpenError, Position, ReadCaches, ReadError, Record, RecordInfo, RecycleError,
-    SegmentInfo, StreamId,
+    Class, KeepError, Loss, NoteWrite, OnDamage, OpenError, Position, ReadCaches, ReadError, Record,
+    RecordInfo, RecycleError, SegmentInfo, StreamId,
     catalog::Catalog,
     disk::{DirLock, Disk},
     failure::{self, Failure},
     fs_disk::FsDisk,
     index,
     kept::{self, Keeper},
+    loss, notes,
     pump::{Counters, Pump},
     queue::{Done, Queue},
     recovery::{self, io_error},
@@ -109,6 +110,7 @@ struct Shared {
     keeper: Keeper,
     counters: Arc<Mutex<Counters>>,
     max_record_bytes: u32,
+    losses: Vec<Loss>,
     thread: Option<Thread>,
 }
 
@@ -135,18 +137,31 @@ impl Journal {
         options: Options,
         visit: impl FnMut(Position, StreamId, &[u8]),
     ) -> Result<Journal, OpenError> {
+        Self::open_with(options, OnDamage::Refuse, visit)
+    }
+
+    /// Like [`Journal::open`], with a choice for a damaged log.
+    ///
+    /// # Errors
+    /// As [`Journal::open`].
+    pub fn open_with(
+        options: Options,
+        on_damage: OnDamage,
+        visit: impl FnMut(Position, StreamId, &[u8]),
+    ) -> Result<Journal, OpenError> {
         let at = |action| io_error(action, options.dir.clone());
         let disk = FsDisk::open(&options.dir).map_err(at("create journal directory"))?;
-        Self::open_with_thread(Arc::new(disk), &options, visit)
+        Self::open_with_thread(Arc::new(disk), &options, on_damage, visit)
     }
 
     fn open_with_thread(
         disk: Arc<dyn Disk>,
         options: &Options,
+        on_damage: OnDamage,
         visit: impl FnMut(Position, StreamId, &[u8]),
     ) -> Result<Journal, OpenError> {
         let dir = disk.path("");
-        let (mut shared, lock, mut pump) = Self::prepare(disk, options, visit)?;
+        let (mut shared, lock, mut pump) = Self::prepare(disk, options, on_damage, visit)?;
         let thread = thread::Builder::new()
             .name("journal".to_owned())
             .spawn(move || {
@@ -174,7 +189,20 @@ impl Journal {
         options: &Options,
         visit: impl FnMut(Position, StreamId, &[u8]),
     ) -> Result<(Journal, Pump), OpenError> {
-        let (shared, lock, mut pump) = Self::prepare(disk, options, visit)?;
+        Self::open_on_with(disk, options, OnDamage::Refuse, visit)
+    }
+
+    /// Like [`Journal::open_on`], with a choice for a damaged log.
+    ///
+    /// # Errors
+    /// As [`Journal::open`].
+    pub fn open_on_with(
+        disk: Arc<dyn Disk>,
+        options: &Options,
+        on_damage: OnDamage,
+        visit: impl FnMut(Position, StreamId, &[u8]),
+    ) -> Result<(Journal, Pump), OpenError> {
+        let (shared, lock, mut pump) = Self::prepare(disk, options, on_damage, visit)?;
         pump.hold(lock);
         Ok((Journal { shared: Arc::new(shared) }, pump))
     }
@@ -182,13 +210,14 @@ impl Journal {
     fn prepare(
         disk: Arc<dyn Disk>,
         options: &Options,
+        on_damage: OnDamage,
         mut visit: impl FnMut(Position, StreamId, &[u8]),
     ) -> Result<(Shared, DirLock, Pump), OpenError> {
         let dir = || disk.path("");
         let lock =
             disk.lock().map_err(io_error("lock", dir()))?.ok_or_else(|| OpenError::Locked { dir: dir() })?;
         failure::check(&*disk, options)?;
-        let recovered = recovery::recover(Arc::clone(&disk), options, &mut visit)?;
+        let recovered = recovery::recover(Arc::clone(&disk), options, on_damage, &mut visit)?;
         let queue = Arc::new(Queue::new(
             recovered.tail.header.number,
             recovered.tail.end,
@@ -196,7 +225,7 @@ impl Journal {
             options.max_pending_bytes,
         ));
         let counters = Arc::new(Mutex::new(Counters::default()));
-        let catalog = Arc::clone(&recovered.catalog);
+        let (catalog, losses) = (Arc::clone(&recovered.catalog), recovered.losses.clone());
         let pump = Pump::new(Arc::clone(&queue), Arc::clone(&counters), recovered);
         let shared = Shared {
             queue,
@@ -205,9 +234,45 @@ impl Journal {
             catalog,
             counters,
             max_record_bytes: options.max_record_bytes,
+            losses,
             thread: None,
         };
         Ok((shared, lock, pump))
+    }
+
+    /// The parts of the log from the floor on that this opening has not replayed, in order.
+    pub fn losses(&self) -> &[Loss] {
+        &self.shared.losses
+    }
+
+    /// The first segment of the [`Journal::losses`]. Positions from there on may name records that are gone.
+    pub fn lost_from(&self) -> Option<u64> {
+        self.losses().first().map(|loss| loss.segment)
+    }
+
+    /// Records durably that a log needs a record that is corrupt. The next opening with [`OnDamage::Truncate`] then
+    /// stops before it, if it is not below the floor by then. Blocking I/O.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn record_damage(&self, record: Position) -> std::io::Result<()> {
+        loss::record_damage(&*self.shared.catalog.disk, record)
+    }
+
+    /// Reads a small file that the caller keeps beside the log; `None` if there is none. Blocking I/O.
+    ///
+    /// # Errors
+    /// `InvalidData` if it is corrupt, and any I/O error.
+    pub fn read_note(&self, name: &str) -> std::io::Result<Option<Vec<u8>>> {
+        notes::read(&*self.shared.catalog.disk, name)
+    }
+
+    /// Replaces such a file. Writes of one name must not overlap. Blocking I/O.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn write_note(&self, name: &str, content: &[u8], how: NoteWrite) -> std::io::Result<()> {
+        notes::write(&*self.shared.catalog.disk, name, content, how)
     }
 
     /// Queues records consecutively and returns their positions without waiting; they are readable immediately. The
@@ -589,7 +654,9 @@ mod tests {
     fn acknowledge_on_a_disk_that_cannot_sync() {
         let disk = SimDisk::new(1);
         let options = Options::new("");
-        let journal = Journal::open_with_thread(Arc::new(disk.clone()), &options, |_, _, _| {}).unwrap();
+        let journal =
+            Journal::open_with_thread(Arc::new(disk.clone()), &options, OnDamage::Refuse, |_, _, _| {})
+                .unwrap();
         disk.set_faults(Faults { sync_errors: 1_000_000, ..Faults::default() });
         let record = Record { stream: StreamId(1), payload: vec!["mail".into()] };
         journal.append(vec![record], || println!("acknowledged"));

@@ -2,8 +2,8 @@
 //!
 //! All Raft groups of a node share it: one writer collects the pending records, writes them, calls `fdatasync` once and
 //! completes all their appends (group commit). It knows nothing of Raft or mail: a record is a stream number and bytes.
-//! Records are stored in segments and have checksums. Recovery truncates a torn tail and rejects corruption in the
-//! middle.
+//! Records are stored in segments and have checksums. Recovery truncates a torn tail. It rejects or reports any
+//! other loss.
 //!
 //! Bodies stay where they were appended, so a segment outlives the logs that needed it. It then lies below the floor
 //! and is not read when the journal is opened. Its live records can be copied to kept segments ([`Journal::keep`]), and
@@ -14,7 +14,8 @@
 //! - `journal` is the public handle; `queue` holds pending appends, and `pump` writes them.
 //! - `format` defines the bytes on disk, and `index` the side index that lists a segment's records.
 //! - `catalog` tracks and creates segments; `tail` writes to one, `segment` reads records, and `kept` writes copies.
-//! - `recovery` opens an existing journal, `verify` finds corruption, and `failure` handles a failed disk.
+//! - `recovery` opens an existing journal with the help of `scan`; `loss` has what it knows of lost records, in `notes`.
+//! - `verify` finds corruption, and `failure` handles a failed disk.
 //! - `disk` is the I/O interface; `fs_disk` implements it on a file system, and `sim_disk` for simulations.
 //!
 //! All I/O is blocking and runs on plain threads. Asynchronous callers use the `done` callback as their signal.
@@ -32,11 +33,14 @@ mod fs_disk;
 mod index;
 mod journal;
 mod kept;
+mod loss;
 pub mod mutation;
+mod notes;
 mod pump;
 mod queue;
 mod record;
 mod recovery;
+mod scan;
 mod segment;
 #[cfg(feature = "simulation")]
 mod sim_disk;
@@ -49,6 +53,8 @@ pub use failure::Failure;
 pub use fs_disk::FsDisk;
 pub use journal::{Journal, Options, Stats};
 pub use kept::KeepError;
+pub use loss::{Loss, LossKind, OnDamage};
+pub use notes::NoteWrite;
 pub use pump::Pump;
 pub use record::{Class, HEAD_BYTES, Position, Record, RecordInfo, SegmentInfo, StreamId};
 pub use segment::ReadCaches;

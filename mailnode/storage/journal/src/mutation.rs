@@ -67,6 +67,7 @@ impl Mutation {
 #[cfg(feature = "simulation")]
 thread_local! {
     static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
+    static ACTIVE_MEMORY: Cell<&'static [MemoryMutation]> = const { Cell::new(&[]) };
     static ACTIVE_READ: Cell<Option<ReadMutation>> = const { Cell::new(None) };
 }
 
@@ -128,5 +129,33 @@ pub fn is_read(mutation: ReadMutation) -> bool {
 /// Always false, like [`is`].
 #[cfg(not(feature = "simulation"))]
 pub const fn is_read(_: ReadMutation) -> bool {
+    false
+}
+
+/// A defence against disks that lose synced data that is left out. Version 0.5.0 has none of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MemoryMutation {
+    /// A replica votes although it has evidence of a loss.
+    TrustOwnDisk,
+    /// Replicas with different histories replicate to each other.
+    IgnoreForks,
+}
+
+/// Like [`switch`], for any number of them.
+#[cfg(feature = "simulation")]
+pub fn switch_memory(mutations: &'static [MemoryMutation]) {
+    ACTIVE_MEMORY.set(mutations);
+}
+
+/// Whether the defence is left out on this thread.
+#[cfg(feature = "simulation")]
+pub fn is_memory(mutation: MemoryMutation) -> bool {
+    ACTIVE_MEMORY.get().contains(&mutation)
+}
+
+/// Always false, like [`is`].
+#[cfg(not(feature = "simulation"))]
+pub const fn is_memory(_: MemoryMutation) -> bool {
     false
 }

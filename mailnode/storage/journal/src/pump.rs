@@ -65,7 +65,7 @@ pub struct Pump {
 
 impl Pump {
     pub(crate) fn new(queue: Arc<Queue>, counters: Arc<Mutex<Counters>>, recovered: Recovered) -> Pump {
-        let Recovered { catalog, tail } = recovered;
+        let Recovered { catalog, tail, .. } = recovered;
         Pump { catalog, queue, counters, tail, written: None, target: 0, lock: None }
     }
 

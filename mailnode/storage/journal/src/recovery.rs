@@ -1,33 +1,31 @@
 //! Recovery: checks and replays the segments when a journal is opened.
 //!
 //! Log segments from the floor on are visited in order: sealed ones through their side index, and the newest by reading
-//! it. Its first invalid record is either a torn tail, and the journal continues there, or corruption of synced data,
-//! and the journal is rejected. Segments below the floor and kept segments only hold data that callers refer to, so
-//! their corruption is left to readers and the scrubber, and few of them are read at all. Nothing is changed on disk
-//! until all checks have passed.
+//! it. Its first invalid record is either a torn tail, and the journal continues there, or a [loss](crate::loss) of
+//! synced data. Segments below the floor and kept segments only hold data that callers refer to, so their corruption is
+//! left to readers and the scrubber, and few of them are read at all. Nothing is changed on disk until all checks have
+//! passed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    path::PathBuf,
+    ops::ControlFlow,
     sync::Arc,
 };
 
+pub(crate) use crate::scan::io_error;
 use crate::{
-    HEAD_BYTES, OpenError, Options, Position, StreamId,
+    OpenError, Options,
     catalog::{Catalog, FLOOR_FILE, POOL_SEGMENTS, SegmentMeta},
-    disk::{Disk, DiskFile},
-    format::{
-        BadSegmentHeader, Kind, RECORD_HEADER, RECORD_MAGIC, RecordHeader, SEGMENT_HEADER, SegmentHeader,
-        VERSION, decode_floor,
-    },
-    index::{self, Entries, Index},
+    disk::Disk,
+    format::{SegmentHeader, decode_floor},
+    index::{self, Index},
+    loss::{Evidence, Loss, LossKind, OnDamage, Reservation},
+    scan::{Remainder, Scan, Scanned, Visit, damaged, open, refuse},
     segment::{self, Salts, UNFINISHED},
     tail::Tail,
 };
 
-/// Read buffer of the scan, and step of the search for headers after an invalid record.
-const SCAN_BUFFER: usize = 1 << 20;
 /// Files whose headers are requested from the disk together.
 const PREFETCHED_FILES: usize = 128;
 
@@ -35,58 +33,50 @@ const PREFETCHED_FILES: usize = 128;
 pub(crate) struct Recovered {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) tail: Tail,
+    pub(crate) losses: Vec<Loss>,
 }
 
-/// Called for every record with the start of its payload.
-pub(crate) type Visit<'a> = &'a mut dyn FnMut(Position, StreamId, &[u8]);
-
 struct SegmentFile {
-    /// `None` if startup does not need the segment, and its header is corrupt or was not read.
+    /// `None` if the header is corrupt, or startup does not need it.
     header: Option<SegmentHeader>,
     bytes: u64,
 }
 
-impl SegmentFile {
-    fn header(&self) -> &SegmentHeader {
-        self.header.as_ref().expect("a segment that a start needs was refused without its header")
-    }
+/// Where the replay of the log has ended.
+enum LogEnd {
+    /// In the newest segment.
+    Tail(Scanned),
+    /// Before this segment, which has not been created yet.
+    Before(u64),
+    /// At this offset of this segment, before synced records.
+    Lost(LossKind, u64, u64),
 }
 
 /// Opens the existing segments, or creates the first one on an empty disk.
 pub(crate) fn recover(
     disk: Arc<dyn Disk>,
     options: &Options,
+    on_damage: OnDamage,
     visit: Visit<'_>,
 ) -> Result<Recovered, OpenError> {
     let at = |action| io_error(action, disk.path(""));
     let files = disk.list().map_err(at("list journal directory"))?;
-    let floor = read_floor(&*disk)?;
+    let recorded_floor = read_floor(&*disk)?;
+    let floor = recorded_floor.unwrap_or(1);
+    let mut evidence = Evidence::read(&*disk, floor).map_err(at("read the notes of journal"))?;
     let found = find(&*disk, &files, floor)?;
     let (log, kept): (Vec<u64>, Vec<u64>) = found.keys().partition(|number| **number < segment::FIRST_KEPT);
-    let floor = floor.unwrap_or(1);
+    // The newest segment that the files themselves prove to have existed.
+    let newest = log.last().copied().max(recorded_floor).or(kept.first().map(|_| floor));
+    let newest = newest.max(evidence.losses.last().map(|loss| loss.resumes_at - 1)).unwrap_or(0);
 
     let mut known: BTreeMap<u64, SegmentMeta> = BTreeMap::new();
     for (&number, file) in &found {
         known.insert(number, SegmentMeta { bytes: file.bytes, records: None, sealed: true });
     }
-    let mut newest = None;
-    for number in log.iter().copied().filter(|number| *number >= floor) {
-        match found.get(&(number + 1)) {
-            Some(next) => {
-                let records =
-                    visit_sealed(&*disk, found[&number].header(), next.header().previous_len, visit)?;
-                known.insert(
-                    number,
-                    SegmentMeta { bytes: found[&number].bytes, records: Some(records), sealed: true },
-                );
-            }
-            None => newest = Some(Scan::uncached(&*disk, number)?.run(visit)?),
-        }
-    }
+    let replay = Replay { disk: &*disk, found: &found, evidence: &evidence, newest, on_damage };
+    let end = replay.run(floor, &mut known, visit)?;
     let unsealed = find_unsealed(&*disk, &kept, &found, &mut known)?;
-    if let Some(scanned) = &newest {
-        check_end(scanned)?;
-    }
 
     // All checks have passed, so the disk may be changed from here on.
     let pool =
@@ -98,27 +88,138 @@ pub(crate) fn recover(
         let mut tail = settle(&*disk, scanned, options.segment_bytes)?;
         tail.seal(&catalog).map_err(io_error("seal", path))?;
     }
-    let tail = match newest {
-        Some(scanned) if scanned.sealed => {
-            let (number, end) = (scanned.header.number, scanned.end);
-            let records = scanned.entries.records;
-            let tail = settle(&*disk, scanned, options.segment_bytes)?;
-            index::write(&*disk, &tail.header, end, &tail.entries);
-            catalog.sealed(number, tail.file.len().map_err(at("inspect segment in"))?, records);
-            Tail::create(&catalog, number + 1, end).map_err(at("create segment in"))?
+    let tail = match end {
+        LogEnd::Tail(scanned) => resume(&catalog, scanned, evidence.reservation)?,
+        LogEnd::Before(number) => Tail::create(&catalog, number, 0).map_err(at("create segment in"))?,
+        LogEnd::Lost(kind, segment, offset) => {
+            let reserved = evidence.reservation.map_or(0, |reserved| reserved.segment);
+            let resumed = evidence.losses.last().map_or(0, |loss| loss.resumes_at);
+            let loss = Loss { kind, segment, offset, resumes_at: newest.max(reserved).max(resumed) + 1 };
+            tracing::error!(%loss, "the journal has lost synced records; the log continues in a new segment");
+            evidence.record(&*disk, loss).map_err(at("record a loss in"))?;
+            Tail::create(&catalog, loss.resumes_at, 0).map_err(at("create segment in"))?
         }
-        Some(scanned) => {
-            let tail = settle(&*disk, scanned, options.segment_bytes)?;
-            let mut state = catalog.state.lock();
-            if let Some(known) = state.segments.get_mut(&tail.header.number) {
-                known.sealed = false;
-            }
-            drop(state);
-            tail
-        }
-        None => Tail::create(&catalog, 1, 0).map_err(at("create first segment in"))?,
     };
-    Ok(Recovered { catalog: Arc::new(catalog), tail })
+    Ok(Recovered { catalog: Arc::new(catalog), tail, losses: evidence.losses })
+}
+
+/// Continues the log in its newest segment, or after it if it is sealed.
+fn resume(catalog: &Catalog, scanned: Scanned, reserved: Option<Reservation>) -> Result<Tail, OpenError> {
+    let disk = &*catalog.disk;
+    let at = |action| io_error(action, disk.path(""));
+    let (number, is_sealed) = (scanned.header.number, scanned.sealed);
+    let is_torn = matches!(scanned.behind, Remainder::Unsynced);
+    if is_torn {
+        Reservation::withdraw(disk).map_err(at("withdraw the reservation in"))?;
+    }
+    let tail = settle(disk, scanned, catalog.segment_bytes)?;
+    let bytes = tail.file.len().map_err(at("inspect segment in"))?;
+    if is_sealed {
+        index::write(disk, &tail.header, tail.end, &tail.entries);
+        catalog.sealed(number, bytes, tail.entries.records);
+        return Tail::create(catalog, number + 1, tail.end).map_err(at("create segment in"));
+    }
+    let reservation = Reservation { segment: number, bytes };
+    if is_torn || reserved != Some(reservation) {
+        reservation.record(disk).map_err(at("record the reservation in"))?;
+    }
+    if let Some(known) = catalog.state.lock().segments.get_mut(&number) {
+        known.sealed = false;
+    }
+    Ok(tail)
+}
+
+/// The replay of the log.
+struct Replay<'a> {
+    disk: &'a dyn Disk,
+    found: &'a BTreeMap<u64, SegmentFile>,
+    evidence: &'a Evidence,
+    newest: u64,
+    on_damage: OnDamage,
+}
+
+impl Replay<'_> {
+    /// Visits the records from the floor on, and counts those of the sealed segments in `known`.
+    fn run(
+        &self,
+        floor: u64,
+        known: &mut BTreeMap<u64, SegmentMeta>,
+        visit: Visit<'_>,
+    ) -> Result<LogEnd, OpenError> {
+        let mut number = floor;
+        loop {
+            let next = match self.visit_segment(number, known, visit) {
+                Ok(next) => next,
+                Err(error) if self.on_damage == OnDamage::Refuse => return Err(error),
+                Err(OpenError::Missing { .. }) => return Ok(LogEnd::Lost(LossKind::Missing, number, 0)),
+                Err(OpenError::Damaged { offset, .. }) => {
+                    return Ok(LogEnd::Lost(LossKind::Damaged, number, offset));
+                }
+                // The reservation shows that the directory is a journal's.
+                Err(OpenError::Foreign { .. }) if self.evidence.reservation.is_some() => {
+                    return Ok(LogEnd::Lost(LossKind::Damaged, number, 0));
+                }
+                Err(error) => return Err(error),
+            };
+            match next {
+                ControlFlow::Continue(next) => number = next,
+                ControlFlow::Break(end) => return Ok(end),
+            }
+        }
+    }
+
+    /// Continues with the number of the next segment.
+    fn visit_segment(
+        &self,
+        number: u64,
+        known: &mut BTreeMap<u64, SegmentMeta>,
+        visit: Visit<'_>,
+    ) -> Result<ControlFlow<LogEnd, u64>, OpenError> {
+        let Evidence { reservation, losses, damage } = self.evidence;
+        let loss = losses.iter().find(|loss| (loss.segment..loss.resumes_at).contains(&number));
+        if let Some(loss) = loss.filter(|loss| loss.segment < number || loss.offset == 0) {
+            return Ok(ControlFlow::Continue(loss.resumes_at));
+        }
+        let reserved = reservation.filter(|reserved| reserved.segment >= number);
+        let Some(file) = self.found.get(&number) else {
+            if number <= self.newest {
+                return Err(OpenError::Missing { segment: segment::name(number), dir: self.disk.path("") });
+            }
+            let lost = reserved.map(|_| LogEnd::Lost(LossKind::Missing, number, 0));
+            return Ok(ControlFlow::Break(lost.unwrap_or(LogEnd::Before(number))));
+        };
+        let damage = damage.filter(|(segment, _)| *segment == number && self.on_damage == OnDamage::Truncate);
+        let limit = damage.map(|(_, offset)| offset).into_iter().chain(loss.map(|loss| loss.offset)).min();
+        if let Some(limit) = limit {
+            let end = Scan::uncached(self.disk, number)?.before(limit).run(visit)?.end;
+            return match loss.filter(|loss| end >= loss.offset) {
+                Some(loss) => Ok(ControlFlow::Continue(loss.resumes_at)),
+                None => Err(damaged(number, end, "a record is corrupt")),
+            };
+        }
+        if number < self.newest {
+            // Opening it again yields the error.
+            let header = file.header.map_or_else(|| open(self.disk, number).map(|(_, header)| header), Ok)?;
+            let end =
+                self.found.get(&(number + 1)).and_then(|next| next.header).map(|next| next.previous_len);
+            let records = visit_sealed(self.disk, &header, end, file.bytes, visit)?;
+            known.insert(number, SegmentMeta { bytes: file.bytes, records: Some(records), sealed: true });
+            return Ok(ControlFlow::Continue(number + 1));
+        }
+        let scanned = Scan::uncached(self.disk, number)?.run(visit)?;
+        check_end(&scanned)?;
+        Ok(match reserved {
+            Some(reserved) if scanned.sealed && reserved.segment > number => {
+                ControlFlow::Continue(number + 1)
+            }
+            Some(reserved)
+                if !scanned.sealed && (reserved.segment > number || file.bytes < reserved.bytes) =>
+            {
+                ControlFlow::Break(LogEnd::Lost(LossKind::Short, number, scanned.end))
+            }
+            _ => ControlFlow::Break(LogEnd::Tail(scanned)),
+        })
+    }
 }
 
 /// The floor, if one was ever set.
@@ -135,25 +236,19 @@ fn read_floor(disk: &dyn Disk) -> Result<Option<u64>, OpenError> {
     decode_floor(&bytes).map(Some).map_err(|bad| refuse(FLOOR_FILE.to_owned(), bad))
 }
 
-/// Lists the segments, reads the headers that startup needs, and checks that the log has no gap from the floor on.
-fn find(
-    disk: &dyn Disk,
-    files: &[String],
-    floor: Option<u64>,
-) -> Result<BTreeMap<u64, SegmentFile>, OpenError> {
+/// Lists the segments, and reads the headers that startup needs.
+fn find(disk: &dyn Disk, files: &[String], floor: u64) -> Result<BTreeMap<u64, SegmentFile>, OpenError> {
     let mut found = BTreeMap::new();
-    let (was_set, floor) = (floor.is_some(), floor.unwrap_or(1));
     let mut numbers: Vec<u64> = files.iter().filter_map(|file| segment::number_of(file)).collect();
     numbers.sort_unstable();
     let mut headers = BTreeMap::new();
     for number in prefetched(disk, &segments_to_read(files, &numbers, floor)) {
-        let is_needed = (floor..segment::FIRST_KEPT).contains(&number);
         match open(disk, number) {
             Ok((_, header)) => {
                 headers.insert(number, header);
             }
-            Err(error @ (OpenError::Damaged { .. } | OpenError::Foreign { .. })) if !is_needed => {
-                tracing::error!(%error, "skipping a segment that is not needed for startup");
+            Err(error @ (OpenError::Damaged { .. } | OpenError::Foreign { .. })) => {
+                tracing::error!(%error, "the header of a segment cannot be read");
             }
             Err(error) => return Err(error),
         }
@@ -164,14 +259,7 @@ fn find(
         let bytes = len.map_err(io_error("inspect", disk.path(&name)))?;
         found.insert(number, SegmentFile { header: headers.remove(&number), bytes });
     }
-    if found.is_empty() && !was_set {
-        return Ok(found);
-    }
-    let newest = found.range(..segment::FIRST_KEPT).next_back().map_or(floor, |(number, _)| *number);
-    match (floor..=newest.max(floor)).find(|number| !found.contains_key(number)) {
-        Some(missing) => Err(OpenError::Missing { segment: segment::name(missing), dir: disk.path("") }),
-        None => Ok(found),
-    }
+    Ok(found)
 }
 
 /// Those of the ascending `numbers` whose headers startup reads: the log from the floor on, and the kept segments that
@@ -197,53 +285,26 @@ fn prefetched(disk: &dyn Disk, numbers: &[u64]) -> impl Iterator<Item = u64> {
     })
 }
 
-/// Opens a segment and checks its header.
-fn open(disk: &dyn Disk, number: u64) -> Result<(Box<dyn DiskFile>, SegmentHeader), OpenError> {
-    let name = segment::name(number);
-    let at = |action| io_error(action, disk.path(&name));
-    let file = disk.open(&name).map_err(at("open segment"))?;
-    let mut bytes = [0; SEGMENT_HEADER];
-    if let Err(error) = file.read_at(&mut bytes, 0) {
-        return Err(match error.kind() {
-            io::ErrorKind::UnexpectedEof => damaged(number, 0, "its header is truncated"),
-            _ => at("read header of segment")(error),
-        });
-    }
-    let header = SegmentHeader::decode(&bytes).map_err(|bad| refuse(name.clone(), bad))?;
-    if header.number != number || header.class != segment::class(number) {
-        return Err(damaged(number, 0, "its header belongs to another segment"));
-    }
-    Ok((file, header))
-}
-
-fn refuse(file: String, bad: BadSegmentHeader) -> OpenError {
-    match bad {
-        BadSegmentHeader::Foreign => OpenError::Foreign { file },
-        BadSegmentHeader::Damaged => {
-            OpenError::Damaged { segment: file, offset: 0, reason: "its header checksum does not match" }
-        }
-        BadSegmentHeader::Version(found) => OpenError::Version { segment: file, found, expected: VERSION },
-    }
-}
-
-/// Visits a segment that has a successor, and returns its number of records.
+/// Visits a segment that has had a successor, and returns its number of records. `end` is where they end according to
+/// the successor, and `bytes` is the length of the file.
 fn visit_sealed(
     disk: &dyn Disk,
     header: &SegmentHeader,
-    end: u64,
+    end: Option<u64>,
+    bytes: u64,
     visit: Visit<'_>,
 ) -> Result<u64, OpenError> {
     let number = header.number;
     let name = segment::index_name(number);
     let index = index::read(disk, header).map_err(io_error("read", disk.path(&name)))?;
-    if let Some(index) = index.filter(|index| index.end == end) {
+    if let Some(index) = index.filter(|index| end.is_none_or(|end| end == index.end) && index.end <= bytes) {
         for record in index.iter() {
             visit(record.position, record.stream, &record.head);
         }
         return Ok(index.records);
     }
     let scanned = Scan::open(disk, number)?.run(visit)?;
-    let index = rebuild_index(disk, scanned, Some(end))?;
+    let index = rebuild_index(disk, scanned, end)?;
     Ok(index.records)
 }
 
@@ -375,169 +436,4 @@ fn clean_up(
     pool.sort();
     disk.sync_dir()?;
     Ok(pool)
-}
-
-/// The data after the last valid record of an unsealed segment.
-#[derive(Debug, Clone, Copy)]
-enum Remainder {
-    /// No record of this segment.
-    Nothing,
-    /// Records of this segment, none of which proves that the invalid record had been synced.
-    Unsynced,
-    /// A record whose header proves that the invalid record had been synced.
-    Synced,
-}
-
-pub(crate) struct Scanned {
-    file: Box<dyn DiskFile>,
-    header: SegmentHeader,
-    /// End of the last valid record.
-    end: u64,
-    sealed: bool,
-    /// Why the bytes after `end` are not a valid record.
-    invalid: Option<&'static str>,
-    behind: Remainder,
-    marked: bool,
-    entries: Entries,
-}
-
-/// A sequential read of one segment.
-struct Scan {
-    path: PathBuf,
-    file: Box<dyn DiskFile>,
-    header: SegmentHeader,
-    len: u64,
-    /// The read-ahead buffer, and its offset in the file.
-    buffer: Vec<u8>,
-    buffered: u64,
-}
-
-impl Scan {
-    fn open(disk: &dyn Disk, number: u64) -> Result<Scan, OpenError> {
-        let path = disk.path(&segment::name(number));
-        let (file, header) = open(disk, number)?;
-        let len = file.len().map_err(io_error("inspect segment", path.clone()))?;
-        Ok(Scan { path, file, header, len, buffer: Vec::new(), buffered: 0 })
-    }
-
-    /// Reads from the device. After a failed sync, Linux keeps the unwritten pages in its cache and marks them as
-    /// clean, so a later sync succeeds without them. That may have happened although there is no failure marker.
-    fn uncached(disk: &dyn Disk, number: u64) -> Result<Scan, OpenError> {
-        let scan = Scan::open(disk, number)?;
-        // Only clean pages can be dropped.
-        scan.file.sync_data().map_err(io_error("sync segment", scan.path.clone()))?;
-        scan.file.forget_cached().map_err(io_error("re-read", scan.path.clone()))?;
-        Ok(scan)
-    }
-
-    /// Visits records until the seal, the end, or the first that is not valid.
-    fn run(mut self, visit: Visit<'_>) -> Result<Scanned, OpenError> {
-        let path = self.path.clone();
-        let at = || io_error("read segment", path.clone());
-        let (mut end, mut marked, mut sealed) = (SEGMENT_HEADER as u64, true, false);
-        let (mut invalid, mut behind) = (None, Remainder::Nothing);
-        let mut entries = Entries::default();
-        let mut payload = Vec::new();
-        while end < self.len && !sealed {
-            match self.next(end, &mut payload).map_err(at())? {
-                Ok(record) => {
-                    let position = Position { segment: self.header.number, offset: end, len: record.len };
-                    end = position.end();
-                    marked = record.kind == Kind::Mark;
-                    sealed = record.kind == Kind::Seal;
-                    if record.kind == Kind::Record {
-                        let head = &payload[..payload.len().min(HEAD_BYTES)];
-                        entries.push(position, record.stream, record.payload_crc, [head]);
-                        visit(position, record.stream, head);
-                    }
-                }
-                Err(reason) => {
-                    invalid = Some(reason);
-                    behind = self.search(end).map_err(at())?;
-                    break;
-                }
-            }
-        }
-        Ok(Scanned { file: self.file, header: self.header, end, sealed, invalid, behind, marked, entries })
-    }
-
-    /// Looks for records of this segment from `end` on.
-    fn search(&self, end: u64) -> io::Result<Remainder> {
-        let mut behind = Remainder::Nothing;
-        let mut window = vec![0; SCAN_BUFFER + RECORD_HEADER];
-        let mut start = end;
-        while start + RECORD_HEADER as u64 <= self.len {
-            let size = window.len().min(usize::try_from(self.len - start).unwrap_or(usize::MAX));
-            let window = &mut window[..size];
-            self.file.read_at(window, start)?;
-            let mut at = 0;
-            // The rest of the file is usually zeros.
-            while at + RECORD_HEADER <= size && at < SCAN_BUFFER {
-                if window[at..].first_chunk::<16>().is_some_and(|some| u128::from_ne_bytes(*some) == 0) {
-                    at += 16;
-                    continue;
-                }
-                if window[at..].starts_with(&RECORD_MAGIC)
-                    && let Some(bytes) = window[at..].first_chunk::<RECORD_HEADER>()
-                    && let Some(header) = RecordHeader::decode(bytes, &self.header, start + at as u64)
-                {
-                    if header.synced > end {
-                        return Ok(Remainder::Synced);
-                    }
-                    behind = Remainder::Unsynced;
-                }
-                at += 1;
-            }
-            start += SCAN_BUFFER as u64;
-        }
-        Ok(behind)
-    }
-
-    /// Fills `into` from `offset`. The range must lie within the file.
-    fn read(&mut self, into: &mut [u8], offset: u64) -> io::Result<()> {
-        if into.len() >= SCAN_BUFFER {
-            return self.file.read_at(into, offset);
-        }
-        let buffered = self.buffered..self.buffered + self.buffer.len() as u64;
-        if !buffered.contains(&offset) || offset + into.len() as u64 > buffered.end {
-            let ahead = (self.len - offset).min(SCAN_BUFFER as u64);
-            self.buffer.resize(ahead as usize, 0);
-            self.file.read_at(&mut self.buffer, offset)?;
-            self.buffered = offset;
-        }
-        let from = (offset - self.buffered) as usize;
-        into.copy_from_slice(&self.buffer[from..from + into.len()]);
-        Ok(())
-    }
-
-    /// The record at `offset`, or the reason why it is invalid.
-    fn next(&mut self, offset: u64, payload: &mut Vec<u8>) -> io::Result<Result<RecordHeader, &'static str>> {
-        let left = self.len - offset;
-        let mut bytes = [0; RECORD_HEADER];
-        if left < RECORD_HEADER as u64 {
-            return Ok(Err("a record header is truncated"));
-        }
-        self.read(&mut bytes, offset)?;
-        let Some(header) = RecordHeader::decode(&bytes, &self.header, offset) else {
-            return Ok(Err("a record header does not match its checksum"));
-        };
-        if left - (RECORD_HEADER as u64) < u64::from(header.len) {
-            return Ok(Err("a record is truncated"));
-        }
-        // The length is protected by the header's checksum and fits in the file.
-        payload.resize(header.len as usize, 0);
-        self.read(payload, offset + RECORD_HEADER as u64)?;
-        if crc32c::crc32c(payload) != header.payload_crc {
-            return Ok(Err("a record payload does not match its checksum"));
-        }
-        Ok(Ok(header))
-    }
-}
-
-pub(crate) fn damaged(segment: u64, offset: u64, reason: &'static str) -> OpenError {
-    OpenError::Damaged { segment: segment::name(segment), offset, reason }
-}
-
-pub(crate) fn io_error(action: &'static str, path: PathBuf) -> impl FnOnce(io::Error) -> OpenError {
-    move |source| OpenError::Io { action, path, source }
 }

@@ -335,6 +335,25 @@ impl SimDisk {
         SimDisk { state: Arc::clone(&self.state), life: state.life }
     }
 
+    /// Another disk with what is durable on this one, as a snapshot of a volume has.
+    #[must_use]
+    pub fn snapshot(&self) -> SimDisk {
+        let state = self.state.lock();
+        let copy = SimDisk::new(state.random);
+        let mut other = copy.state.lock();
+        let durable = |inode: &Inode| Inode {
+            durable: inode.durable.clone(),
+            len: inode.durable.len(),
+            ..Inode::default()
+        };
+        other.inodes =
+            state.durable_names.values().map(|number| (*number, durable(&state.inodes[number]))).collect();
+        (other.names, other.durable_names) = (state.durable_names.clone(), state.durable_names.clone());
+        other.next_inode = state.next_inode;
+        drop(other);
+        copy
+    }
+
     /// Sets how long calls take.
     pub fn set_timing(&self, timing: Timing) {
         self.state.lock().timing = timing;

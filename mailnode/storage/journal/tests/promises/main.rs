@@ -4,6 +4,7 @@
 
 mod journal;
 mod kill;
+mod loss;
 mod pacing;
 mod recovery;
 mod simulated;

@@ -204,12 +204,16 @@ proptest! {
         let (last, mut bytes) = segments(&options).pop().unwrap();
         // Behind the last record and the mark.
         let used = usize::try_from(end(&written.last().unwrap().0) + RECORD_HEADER).unwrap();
+        // A file that is shorter than its reservation has lost data.
+        let reserved = bytes.len();
         bytes.truncate(used);
         bytes.extend(tail);
+        bytes.resize(bytes.len().max(reserved), 0);
         fs::write(segment_path(&options, last), &bytes).unwrap();
 
         let (journal, found) = open(&options).unwrap();
         prop_assert_eq!(&found, &written);
+        prop_assert_eq!(journal.lost_from(), None);
         prop_assert_eq!(&segments(&options).pop().unwrap().1[..used], &bytes[..used]);
 
         let after = journal.append(vec![Record { stream: StreamId(9), payload: vec![] }], || {})[0];
