@@ -531,8 +531,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
             exp_annotations:
-              summary: "The volumes of mail/mc were rolled back"
-              description: "The cluster lacks mail that it had accepted. What was backed up or archived can be salvaged."
+              summary: "Volumes of mail/mc were rolled back"
+              description: "The cluster lacks mail that it had accepted. What another volume, a backup or the archive has can be salvaged."
               runbook_url: RUNBOOKS/HistoryForked.md
       - {eval_time: 35m, alertname: HistoryForked}
 

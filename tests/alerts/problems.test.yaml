@@ -107,6 +107,37 @@ tests:
               description: "At least one replica has stopped; if all have, the partition's mailboxes are unavailable. `quorumail status` names the nodes."
               runbook_url: RUNBOOKS/PartitionStopped.md
       - {eval_time: 52m, alertname: PartitionStopped}
+  - name: lost_writes raises DiskLostWrites
+    interval: 1m
+    input_series:
+      - {series: 'quorumail_node_problem{namespace="mail", mailcluster="mc", pod="mc-1", kind="lost_writes"}', values: '0x9 1x14 0x10'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DiskLostWrites}
+      - eval_time: 12m
+        alertname: DiskLostWrites
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: mail, mailcluster: mc, pod: mc-1}
+            exp_annotations:
+              summary: "The disk of mailnode mc-1 of mail/mc has lost data that it had synced"
+              description: "Its replicas do not vote until the others have refilled them. `quorumail status` says whether they wait for a node."
+              runbook_url: RUNBOOKS/DiskLostWrites.md
+      - {eval_time: 27m, alertname: DiskLostWrites}
+  - name: forked_history on two nodes raises HistoryForked once
+    interval: 1m
+    input_series:
+      - {series: 'quorumail_node_problem{namespace="mail", mailcluster="mc", pod="mc-1", kind="forked_history", peer="0"}', values: '0x9 1x39 0x10'}
+      - {series: 'quorumail_node_problem{namespace="mail", mailcluster="mc", pod="mc-2", kind="forked_history", peer="0"}', values: '0x9 1x39 0x10'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: HistoryForked}
+      - eval_time: 12m
+        alertname: HistoryForked
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: mail, mailcluster: mc}
+            exp_annotations:
+              summary: "Volumes of mail/mc were rolled back"
+              description: "The cluster lacks mail that it had accepted. What another volume, a backup or the archive has can be salvaged."
+              runbook_url: RUNBOOKS/HistoryForked.md
+      - {eval_time: 52m, alertname: HistoryForked}
   - name: lost_volumes raises VolumesLost
     interval: 1m
     input_series:

@@ -359,6 +359,14 @@ groups:
           summary: "The index of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} is damaged"
           description: "The node rebuilds it from the other replicas if they are intact."
           runbook_url: RUNBOOKS/IndexDamaged.md
+      - alert: DiskLostWrites
+        expr: max by (namespace, mailcluster, pod) (quorumail_node_problem{kind="lost_writes"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of mailnode {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.mailcluster }} has lost data that it had synced"
+          description: "Its replicas do not vote until the others have refilled them. `quorumail status` says whether they wait for a node."
+          runbook_url: RUNBOOKS/DiskLostWrites.md
       - alert: PartitionStopped
         expr: max by (namespace, mailcluster, group, entry) (quorumail_node_problem{kind="stopped_partition"}) == 1
         for: 1m
@@ -793,12 +801,14 @@ groups:
           description: "It is not known whether this copy holds the recent mail."
           runbook_url: RUNBOOKS/CopyDiffers.md
       - alert: HistoryForked
-        expr: time() - max by (namespace, mailcluster) (quorumail_history_fork_timestamp_seconds) < 86400
+        expr: >-
+          time() - max by (namespace, mailcluster) (quorumail_history_fork_timestamp_seconds) < 86400
+          or max by (namespace, mailcluster) (quorumail_node_problem{kind="forked_history"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The volumes of {{ $labels.namespace }}/{{ $labels.mailcluster }} were rolled back"
-          description: "The cluster lacks mail that it had accepted. What was backed up or archived can be salvaged."
+          summary: "Volumes of {{ $labels.namespace }}/{{ $labels.mailcluster }} were rolled back"
+          description: "The cluster lacks mail that it had accepted. What another volume, a backup or the archive has can be salvaged."
           runbook_url: RUNBOOKS/HistoryForked.md
       - alert: RecoveredMailHeld
         expr: >-

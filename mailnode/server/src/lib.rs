@@ -7,6 +7,7 @@
 mod compat;
 pub mod data_dir;
 mod empty_volumes;
+mod forks;
 pub mod http;
 pub mod imap;
 mod level_limit;

@@ -9,6 +9,7 @@ use quorumail_maintenance::{
     archiver::Archiver,
     digests::{self, BodyScan},
     history,
+    mounted::Mounted,
 };
 use quorumail_opaque::async_impl;
 use quorumail_proto::{
@@ -45,6 +46,7 @@ pub struct VerificationService {
     groups: Arc<Groups>,
     archiver: Archiver,
     cluster: String,
+    mounted: Option<Mounted>,
     slots: Arc<Semaphore>,
     stop: CancellationToken,
 }
@@ -52,7 +54,17 @@ pub struct VerificationService {
 impl VerificationService {
     /// The tonic service.
     pub fn server(admin: &AdminService) -> VerificationServer<Self> {
+        Self::assemble(admin, None)
+    }
+
+    /// The tonic service of a node that records a declared fork in its mounted repository, unless the call names one.
+    pub fn with_mounted(admin: &AdminService, mounted: Mounted) -> VerificationServer<Self> {
+        Self::assemble(admin, Some(mounted))
+    }
+
+    fn assemble(admin: &AdminService, mounted: Option<Mounted>) -> VerificationServer<Self> {
         VerificationServer::new(Self {
+            mounted,
             groups: Arc::clone(&admin.groups),
             archiver: admin.archiver.clone(),
             cluster: admin.cluster.clone(),
@@ -149,6 +161,9 @@ impl Verification for VerificationService {
         }
         if !abandon.is_empty() {
             self.require_level("a new history")?;
+            if let Some(mounted) = self.mounted.as_ref().filter(|_| opened.is_none()) {
+                history::abandon_in_mounted(&self.groups, &abandon, mounted).await;
+            }
             history::abandon(&self.groups, &abandon, opened.as_ref()).await.map_err(Status::unavailable)?;
         }
         self.groups.directory_is_current().await.map_err(unreadable)?;

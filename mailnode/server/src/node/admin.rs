@@ -38,7 +38,7 @@ use quorumail_admin::{
     trace::TraceService,
     verification::VerificationService,
 };
-use quorumail_maintenance::remote::RemoteBodies;
+use quorumail_maintenance::{mounted::Mounted, remote::RemoteBodies};
 use quorumail_net::{channels, identity::Role};
 use tokio::net::TcpListener;
 use tonic::transport::server::Router;
@@ -102,7 +102,7 @@ fn router(
         .add_service(AccessService::server(&admin, passwords()))
         .add_service(TakeoverService::server(&admin))
         .add_service(MoveService::server(&admin))
-        .add_service(VerificationService::server(&admin))
+        .add_service(VerificationService::with_mounted(&admin, Mounted::new(&shared.config.file)))
         .add_service(QueueSweepService::server(&admin))
         .add_service(ReviewService::server(&admin))
         .add_service(admin.into_server())

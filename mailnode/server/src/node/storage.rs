@@ -10,8 +10,8 @@ use quorumail_access::{
     sealing,
 };
 use quorumail_config::Config;
-use quorumail_consensus::{Consensus, Problem, ProblemKind, Topology, Writes, open_log};
-use quorumail_journal::{Journal, Options};
+use quorumail_consensus::{Consensus, Problem, ProblemKind, Topology, Writes, open_log_with};
+use quorumail_journal::{Journal, OnDamage, Options};
 use quorumail_maintenance::{cold, mounted::Mounted, remote::RemoteBodies};
 use quorumail_memory::Plan;
 use quorumail_net::{
@@ -25,6 +25,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{Shared, spawn};
 use crate::{
     data_dir::DataDir,
+    forks,
     http::Readiness,
     imap::ImapDigests,
     memory,
@@ -87,6 +88,8 @@ pub(super) async fn open(
     let (journal, groups) = start_groups(shared, data, ready, peer).await?;
     sealing::start(Arc::clone(&groups), shared.config.tls.internal.key.clone(), shared.rest.clone()).await;
     recovery::open(&shared.recovery, &groups, &shared.rest).await?;
+    let Shared { config, internal_tls: tls, recovery, rest, .. } = shared.clone();
+    tokio::spawn(rest.run_until_cancelled_owned(forks::watch(Arc::clone(&groups), recovery, tls, config)));
     standby::open(&shared.standby, &groups, ports).await?;
     Ok((journal, groups))
 }
@@ -103,7 +106,9 @@ async fn start_groups(
     // Before anything is opened: what it refuses must be left as it is.
     let topology = topology::at_start(config, tls).await?;
     let (opening, space) = (Arc::clone(data), JournalSpace::new(volume_size(&config.data_dir)));
-    let opened = tokio::task::spawn_blocking(move || open_journal(&opening, sizing, space))
+    let has_peers = config.replicas.min(topology.nodes.len()) > 1;
+    let on_damage = if has_peers { OnDamage::Truncate } else { OnDamage::Refuse };
+    let opened = tokio::task::spawn_blocking(move || open_journal(&opening, on_damage, sizing, space))
         .await
         .context("failed to open the data directory")?;
     let (journal, mut recovered) = opened?;
@@ -151,12 +156,13 @@ async fn start_groups(
 /// Opens the journal and replays the logs.
 fn open_journal(
     data: &DataDir,
+    on_damage: OnDamage,
     sizing: Sizing,
     space: JournalSpace,
 ) -> anyhow::Result<(Journal, quorumail_consensus::RecoveredLog)> {
     // After a failure of the disk all of it is read back first, and the node is not ready before.
     let options = Options { verify_after_failure: true, ..Options::new(data.journal()) };
-    let (journal, recovered) = open_log(options).context("failed to open the journal")?;
+    let (journal, recovered) = open_log_with(options, on_damage).context("failed to open the journal")?;
     journal.set_read_caches(quorumail_journal::ReadCaches {
         open_segments: sizing.open_segments,
         checksummed_bytes: sizing.checksummed_bytes,

@@ -129,6 +129,11 @@ impl Recovery {
         Restart
     }
 
+    /// Refuses this volume from now on, because these groups have gone on without its history. The node restarts.
+    pub(crate) fn refuse_forked(&self, groups: Vec<u32>) -> io::Result<()> {
+        self.update(|state| (state.stage, state.forked) = (Stage::Replaced, groups))
+    }
+
     fn state(&self) -> State {
         self.state.lock().clone()
     }

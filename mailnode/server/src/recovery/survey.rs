@@ -185,8 +185,11 @@ impl Survey {
     /// The groups that would have no majority even if every silent node returned with its data.
     pub(super) fn lost_groups(&self) -> Vec<u32> {
         let is_unknown = |node: u64| self.volume(node).is_none();
+        // A replica in doubt votes again once the silent nodes answer.
+        let is_in_doubt =
+            |node: u64, group: u32| self.replica(node, group).is_some_and(|own| own.log.is_in_doubt);
         let is_lost = |group: &u32| match self.best(*group) {
-            Some(_) => !self.has_majority(*group, is_unknown),
+            Some(_) => !self.has_majority(*group, |node| is_unknown(node) || is_in_doubt(node, *group)),
             None => self.survivors().next().is_some() && !self.0.keys().copied().any(is_unknown),
         };
         (0..=self.partitions()).filter(is_lost).collect()

@@ -12,6 +12,7 @@ use crate::transport::handshake::Handshake;
 use crate::{
     health::{fitness, leadership, liveness, probes, slow_disk, step_down},
     replica::{quiescence, replica_tasks, stopped},
+    witness,
 };
 
 /// How often the other nodes are asked for a newer topology.
@@ -32,6 +33,7 @@ pub(crate) fn spawn(node: &Components, incarnation: u64, may_found: bool) {
     core.run(fitness::watch(core.clone()));
     core.run(step_down::watch(core.clone()));
     core.run(stopped::report_problems(core.clone()));
+    core.run(witness::watch::run(core.clone()));
     core.run(checkpointer.clone().run());
     core.run(leadership::supervise(core.clone(), handshake.clone()));
     core.run(spread_topology(core.clone(), handshake.clone(), incarnation));
@@ -41,11 +43,12 @@ pub(crate) fn spawn(node: &Components, incarnation: u64, may_found: bool) {
     core.run(crate::health::clock::watch(core.clone()));
 }
 
-/// Starts sending pulses and probes to every peer that does not receive them yet.
+/// Starts sending pulses, probes and comparisons to every peer that does not receive them yet.
 fn start_pulses(core: &Arc<Core>, incarnation: u64) {
     for link in core.links.all().into_iter().filter(|link| link.begin_pulse()) {
         core.run_until(link.stop.clone(), liveness::keep(core.clone(), incarnation, link.clone()));
         core.run_until(link.stop.clone(), probes::run(core.clone(), link.clone()));
+        core.run_until(link.stop.clone(), witness::exchange::run(core.clone(), link.clone()));
     }
 }
 

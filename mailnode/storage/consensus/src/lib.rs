@@ -16,7 +16,8 @@
 //! # Structure
 //!
 //! The folders group the modules by concern: `storage`, `transport`, `replica`, `snapshots`, `requests`, `cluster`,
-//! `health` and `api`. Across them, imports run one way, from the later layers of this list to the earlier ones.
+//! `health`, `witness` and `api`. Across them, imports run one way, from the later layers of this list to the earlier
+//! ones.
 //!
 //! 1. Storage, transport and plain state: `log`, `adapter`, `peer_stream`, `lane`, `link`, `network`, `group` and what
 //!    they use.
@@ -42,6 +43,7 @@ mod snapshots;
 mod storage;
 mod transport;
 mod types;
+mod witness;
 
 pub use api::clock::{ClusterClock, ClusterTime};
 pub use api::committed::{CommittedError, CommittedLog};
@@ -73,7 +75,7 @@ pub use runtime::offload;
 #[cfg(feature = "simulation")]
 pub use runtime::seed_random_numbers;
 pub use storage::forced_log::ForcedLog;
-pub use storage::open::{OpenError, RecoveredLog, open_log, open_log_on};
+pub use storage::open::{OpenError, RecoveredLog, open_log, open_log_on, open_log_on_with, open_log_with};
 pub use storage::rebuild::PurgedLogs;
 pub use storage::record::{COMMAND_OFFSET, command_index};
 pub use storage::seed::Seed;

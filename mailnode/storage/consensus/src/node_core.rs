@@ -31,6 +31,7 @@ use crate::metrics::Counters;
 use crate::replica::group::Group;
 use crate::snapshots::snapshot_senders::SnapshotSenders;
 use crate::transport::link::Links;
+use crate::witness::memory::Memory;
 
 /// The shared state of a node.
 pub(crate) struct Core {
@@ -50,6 +51,7 @@ pub(crate) struct Core {
     pub(crate) fitness: Fitness,
     pub(crate) clocks: Arc<Clocks>,
     pub(crate) problems: Problems,
+    pub(crate) memory: Memory,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
     pub(crate) availability: Availability,
@@ -97,6 +99,7 @@ impl Core {
             fitness: Fitness::default(),
             clocks,
             problems: Problems::default(),
+            memory: Memory::default(),
             stop,
             tasks: TaskTracker::new(),
             availability: Availability::new(),
@@ -205,11 +208,12 @@ impl Core {
         figure.is_some_and(|disk| disk.slow)
     }
 
-    /// Lets the replica ask for votes, unless the node is leaving.
+    /// Lets the replica ask for votes, unless it may not vote or the node is leaving.
     pub(crate) fn let_elect(&self, group: &Group) {
-        group.elections.allow(&group.raft, true);
-        // Checked afterwards: a concurrent hand-over disables elections either here or after this point.
-        if self.availability.is_leaving() {
+        let may_elect = || group.log.is_proven() && !self.availability.is_leaving();
+        group.elections.allow(&group.raft, may_elect());
+        // Checked again: a concurrent hand-over or doubt disables elections either here or after this point.
+        if !may_elect() {
             group.elections.allow(&group.raft, false);
         }
     }

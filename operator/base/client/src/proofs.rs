@@ -182,8 +182,9 @@ impl fmt::Display for HistoryFork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the history forked, found at {:.0}: the volumes were rolled back, and the cluster has left {} for {}. \
-             Unless that has been done, take a backup, and run `quorumail standby salvage` to get newer mail back",
+            "the history forked, found at {:.0}: volumes were rolled back, and the cluster has left {} for {}. \
+             Unless that has been done, take a backup, and get newer mail back: with `quorumail node salvage` from a \
+             refused volume, or with `quorumail standby salvage` from the backups",
             self.found_at, self.abandoned, self.cluster
         )
     }

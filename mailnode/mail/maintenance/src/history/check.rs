@@ -7,8 +7,10 @@ use quorumail_access::groups::{DIRECTORY, Groups};
 use quorumail_backup::{Cluster, Lineage, Origin, Repository, RepositoryError};
 use quorumail_consensus::GroupId;
 use quorumail_store::{Ancestry, Founding, GroupHistory, HISTORY_LEVEL, HistoryStep, Timestamp};
+use tokio::time::timeout;
 
 use super::{TIMEOUT, propose, read};
+use crate::mounted::Mounted;
 
 /// The position of a group of which the abandoned history has nothing new. It exceeds every log index.
 const NOTHING_NEW: u64 = u64::MAX >> 1;
@@ -94,6 +96,19 @@ pub fn abandon<'a>(
     })
 }
 
+/// Tries [`abandon`] with the mounted repository for a limited time, because a fork must not wait for a bucket.
+pub fn abandon_in_mounted<'a>(groups: &'a Groups, uid: &'a str, mounted: &'a Mounted) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let attempt = async {
+            let reader = mounted.backups().await.map_err(|error| error.to_string())?;
+            abandon(groups, uid, Some(reader.repository())).await
+        };
+        if let Err(reason) = timeout(TIMEOUT, attempt).await.unwrap_or(Err("no response".to_owned())) {
+            tracing::info!(reason, "no mounted repository has recorded the fork; the next backup will");
+        }
+    })
+}
+
 async fn founding(groups: &Groups, repository: &Repository) -> Result<Founding, RepositoryError> {
     groups.directory_is_current().await.map_err(|error| unavailable(repository, error))?;
     Ok(groups.directory().founding().unwrap_or(Founding(0)))
@@ -129,7 +144,15 @@ impl History<'_> {
         let Some(fork) = self.groups.directory().fork() else { return Ok(()) };
         let uid = self.uid();
         if self.repository.lineages().await?.iter().all(|known| known.successor != uid) {
-            let draft = Lineage::new(&Cluster::uid_of(self.name, fork.predecessor.0), &uid, Origin::Fork);
+            let abandoned = History { founding: fork.predecessor, ..*self };
+            let mut draft = Lineage::new(&abandoned.uid(), &uid, Origin::Fork);
+            let tips = abandoned.tips(None).await?;
+            // A partition that does not respond must not hold up the backup of the others.
+            if !tips.is_empty()
+                && let Err(reason) = abandoned.locate(&tips, &mut draft).await
+            {
+                tracing::warn!(reason, "failed to find the place of the fork");
+            }
             self.repository.record_lineage(draft, fork.generation.saturating_sub(1)).await?;
         }
         Ok(())
@@ -200,7 +223,7 @@ impl History<'_> {
         propose(groups, DIRECTORY, step).await.map_err(|error| unavailable(repository, error))?;
         tracing::error!(
             abandoned = uid,
-            "the volumes were rolled back; the cluster continues under a new UID. Take a backup, and run `quorumail \
+            "volumes were rolled back; the cluster continues under a new UID. Take a backup, and run `quorumail \
              standby salvage` to get the missing mail back"
         );
         Ok(())

@@ -12,7 +12,7 @@ mod renewal;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-pub use check::{Checked, abandon, check};
+pub use check::{Checked, abandon, abandon_in_mounted, check};
 pub(crate) use guard::ArchiveGuard;
 use quorumail_access::groups::{self, CommandFailure, Groups};
 use quorumail_consensus::GroupId;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorumail_opaque::async_impl;
 use quorumail_proto::peer::peer_health_server::{PeerHealth, PeerHealthServer};
 use quorumail_proto::peer::peer_snapshots_server::PeerSnapshotsServer;
+use quorumail_proto::peer::peer_witness_server::PeerWitnessServer;
 use quorumail_proto::peer::{ProbeReply, ProbeRequest};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
@@ -16,6 +17,7 @@ use crate::machine::GroupId;
 use crate::node_core::Core;
 use crate::snapshots::offers::OfferService;
 use crate::transport::lane::check_node;
+use crate::witness::exchange::WitnessService;
 
 impl Consensus {
     /// All services that other nodes call, for port 9444: [`Consensus::peer_service`] and those of later versions.
@@ -25,6 +27,7 @@ impl Consensus {
         Routes::new(self.peer_service())
             .add_service(PeerHealthServer::with_interceptor(HealthService(Arc::clone(&self.0.core)), check))
             .add_service(PeerSnapshotsServer::new(OfferService(Arc::clone(&self.0.core))))
+            .add_service(PeerWitnessServer::with_interceptor(WitnessService(Arc::clone(&self.0.core)), check))
             .add_service(self.stops_service())
     }
 

@@ -4,6 +4,7 @@
 pub(crate) mod bodies;
 pub(crate) mod clock;
 pub(crate) mod committed;
+pub(crate) mod forks;
 pub(crate) mod health;
 pub(crate) mod node;
 pub(crate) mod partitions;

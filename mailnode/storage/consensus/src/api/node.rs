@@ -40,6 +40,7 @@ use crate::storage::open::RecoveredLog;
 use crate::transport::lane::check_node;
 use crate::transport::peer_stream::PeerConnection;
 use crate::transport::wire::MAX_MESSAGE_BYTES;
+use crate::witness::{self, doubt};
 use crate::{background, health::leadership};
 
 /// Log entries in one append request, at most.
@@ -73,7 +74,7 @@ impl Consensus {
     pub fn start_with_level_limit(
         config: Config,
         journal: Journal,
-        recovered: RecoveredLog,
+        mut recovered: RecoveredLog,
         machine: Arc<dyn StateMachine>,
         connector: Arc<dyn Connector>,
         limit: u32,
@@ -93,7 +94,9 @@ impl Consensus {
             node.levels.set_limit(limit);
             let incarnation = random_number();
             let may_found = !recovered.is_founded;
+            let findings = doubt::examine(&node.core, &mut recovered).await;
             node.replicas.start_groups(recovered).await?;
+            doubt::apply(&node.core, findings);
             node.growth.publish().map_err(StartError::Config)?;
             background::spawn(&node, incarnation, may_found);
             Ok(Consensus(Opaque::new(node)))
@@ -387,6 +390,7 @@ impl Consensus {
             });
             // The journal calls back or ends the process.
             let _ = on_disk.await;
+            witness::watch::checkpoint(&self.0.core).await;
             let machine = self.0.core.machine.clone();
             match offload(move || machine.checkpoint()).await {
                 Ok(Ok(())) => {}
@@ -446,9 +450,7 @@ fn end_aside(core: &Core, turn: u64) {
         return;
     }
     tracing::info!("the node was not stopped after stepping aside; it accepts leadership again");
-    for group in core.groups().iter().filter(|group| group.log.is_proven()) {
-        core.let_elect(group);
-    }
+    core.groups().iter().for_each(|group| core.let_elect(group));
 }
 
 fn engine_config(config: &Config) -> Result<openraft::Config, StartError> {

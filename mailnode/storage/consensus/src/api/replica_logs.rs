@@ -23,6 +23,9 @@ pub struct ReplicaLog {
     pub applied: u64,
     /// False while it is being refilled.
     pub may_vote: bool,
+    /// Whether its disk has lost data. It votes again once enough other replicas answer.
+    #[serde(default)]
+    pub is_in_doubt: bool,
     /// The sets of voters, each of which needs a majority. There are two while the voters change.
     pub voters: Vec<Vec<NodeId>>,
     /// The voters and the learners.
@@ -42,6 +45,7 @@ impl Consensus {
                 last: (term_of(&last), last.index),
                 applied,
                 may_vote: group.log.is_proven(),
+                is_in_doubt: group.log.is_in_doubt(),
                 voters: sets.map(|voters| voters.iter().copied().collect()).collect(),
                 members: membership.nodes().map(|(node, _)| *node).collect(),
             })

@@ -39,6 +39,7 @@ use crate::transport::lane::{SESSION_REQUESTS, status_text};
 use crate::transport::peer_stream::{self, PeerConnection};
 use crate::transport::wire::{self, FORMAT, SnapshotHead, VoteCall};
 use crate::types::{AppendRequest, AppendResult, TypeConfig, VoteRequest, VoteResponse};
+use crate::witness::fork;
 use crate::{cluster::membership, health::liveness, replica::quiescence};
 
 /// Replies that may wait for one peer's stream.
@@ -162,6 +163,9 @@ impl Peer for PeerService {
         }
         if !group.may_follow(head.vote.leader_id.term) {
             return Err(Status::failed_precondition(REJOINING));
+        }
+        if !fork::admits_snapshot(&self.0.core, &group, &head).await {
+            return Err(Status::failed_precondition(fork::OTHER_HISTORY));
         }
         self.0.levels.reach(head.level).await.map_err(refused)?;
         let (replies, queue) = mpsc::channel(QUEUED_REPLIES);
@@ -292,6 +296,12 @@ impl PeerService {
         {
             return Err(refused("this replica of a new partition does not vote yet"));
         }
+        // The engine rejects a candidate that is behind this replica, and names its term in the reply.
+        if vote.last_log_id >= group.log.last()
+            && fork::knows_better_log(&self.0.core, group, vote.last_log_id)
+        {
+            return Err(Status::failed_precondition("another replica has entries that the candidate lacks"));
+        }
         if group.may_vote_for(vote) {
             return Ok(());
         }
@@ -301,7 +311,10 @@ impl PeerService {
 
     /// The state of every replica on this node.
     fn standings(&self) -> Vec<Standing> {
-        let (groups, is_damaged) = (self.0.core.groups(), self.0.core.machine.is_damaged());
+        let groups = self.0.core.groups();
+        // A node with an abandoned replica is about to leave.
+        let is_damaged =
+            self.0.core.machine.is_damaged() || groups.iter().any(|group| group.log.is_abandoned());
         groups
             .iter()
             .map(|group| group.standing(is_damaged || self.0.core.links.unreadable.is(group.id)))
@@ -476,6 +489,9 @@ impl Receiver {
         let request = wire::decode_append(append).map_err(|error| error.to_string())?;
         if !group.may_follow(request.vote.leader_id.term) {
             return Err(REJOINING.into());
+        }
+        if !fork::admits_append(&self.node.core, &group, &request).await {
+            return Err(fork::OTHER_HISTORY.into());
         }
         if let Some(level) = wire::level_in(&request) {
             self.node.levels.reach(level).await?;

@@ -16,10 +16,8 @@ use crate::machine::NodeId;
 use crate::node_core::Core;
 use crate::replica::group::{Group, Leader};
 use crate::replica::quiescence;
-use crate::types::Vote;
+use crate::types::{NO_NODE, Vote};
 
-/// The transfer target that only releases a lease: no node has this id.
-const NO_NODE: NodeId = NodeId::MAX;
 /// The first survivor in line campaigns at once, and each further one this much later than the one before it.
 const CAMPAIGN_STAGGER: Duration = Duration::from_millis(60);
 /// The interval between pre-votes; the other voters may notice the loss a little later.
@@ -51,6 +49,7 @@ async fn succeed(core: Arc<Core>, group: Arc<Group>, lost: Leader) {
     let Some(vote) = vote_of(&group, lost) else { return };
     group.release_lease(lost.term);
     group.wake().await;
+    // A transfer to no node only releases the lease.
     let release = TransferLeaderRequest::new(vote, NO_NODE, None);
     if group.raft.handle_transfer_leader(release).await.is_err() {
         return;

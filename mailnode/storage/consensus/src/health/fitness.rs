@@ -250,6 +250,10 @@ fn bad_disk(core: &Core, is_overloaded: bool) -> Option<String> {
     let faults = [
         // Not while a new index fills: readiness covers that, and this verdict would outlast it.
         (core.machine.is_damaged(), "this node's index is damaged"),
+        (
+            core.groups().iter().any(|group| group.log.is_abandoned()),
+            "this node's volume has an abandoned history",
+        ),
         (core.problems.has(ProblemKind::FullDisk), "this node's volume is full"),
         (core.disk.is_stuck() && !is_overloaded, "this node's disk takes seconds to sync"),
     ];

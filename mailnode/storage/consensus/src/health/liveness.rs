@@ -59,6 +59,7 @@ pub(crate) async fn keep(core: Arc<Core>, incarnation: u64, link: Arc<Link>) {
                 let opened = Instant::now();
                 let end = send(&core, &link, frames, echoes, pulses).await;
                 tracing::debug!(peer, %end, "pulse stream is down");
+                link.clearance.revoke();
                 // Reconnect at once to learn whether the peer is alive, but do not spin on a peer that closes every
                 // stream.
                 if opened.elapsed() > RETRY_PAUSE {

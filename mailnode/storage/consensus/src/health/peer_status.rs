@@ -11,11 +11,16 @@ use tokio::time::Instant;
 
 use crate::health::disk_health::DiskReport;
 
+/// A longer silence is a gap in the pulses.
+const MAX_SILENCE: Duration = Duration::from_secs(1);
+
 /// The last known state of a peer's process.
 #[derive(Debug, Default)]
 struct PeerReport {
     incarnation: Option<u64>,
     heard: Option<Instant>,
+    /// The first pulse of this incarnation after the last gap.
+    steady_since: Option<Instant>,
     /// The groups that it leads and would keep quiet.
     offers: Arc<[QuietGroup]>,
     /// Of this node's offers, those that it has accepted.
@@ -35,7 +40,12 @@ impl PeerPulse {
     /// Records a pulse; returns whether the peer has been restarted since the last one.
     pub(crate) fn hear(&self, frame: PulseFrame) -> bool {
         let mut known = self.known.lock();
+        let is_steady = known.incarnation == Some(frame.incarnation)
+            && known.heard.is_some_and(|heard| heard.elapsed() < MAX_SILENCE);
         known.heard = Some(Instant::now());
+        if !is_steady {
+            known.steady_since = known.heard;
+        }
         let sync = Duration::from_micros(frame.sync_us);
         known.disk = (frame.sync_us > 0).then_some(DiskReport { sync, slow: frame.slow_disk });
         if let Some(offers) = frame.offers {
@@ -65,6 +75,12 @@ impl PeerPulse {
     /// When the last pulse came.
     pub(crate) fn heard(&self) -> Option<Instant> {
         self.known.lock().heard
+    }
+
+    /// Since when one process of the peer has been heard without a gap; `None` during a gap.
+    pub(crate) fn steady_since(&self) -> Option<Instant> {
+        let known = self.known.lock();
+        known.steady_since.filter(|_| known.heard.is_some_and(|heard| heard.elapsed() < MAX_SILENCE))
     }
 
     /// Whether a pulse has come within this time.

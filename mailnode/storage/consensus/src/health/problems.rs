@@ -34,6 +34,10 @@ pub enum ProblemKind {
     StoppedPartition,
     /// Too many replicas have lost their volumes for a group to elect a leader.
     LostVolumes,
+    /// This node's disk has lost data that it had synced.
+    LostWrites,
+    /// This node and another one have committed different entries.
+    ForkedHistory,
 }
 
 impl ProblemKind {
@@ -50,6 +54,8 @@ impl ProblemKind {
         Self::DamagedIndex,
         Self::StoppedPartition,
         Self::LostVolumes,
+        Self::LostWrites,
+        Self::ForkedHistory,
     ];
 
     /// The name in metrics and in the admin API.
@@ -66,6 +72,8 @@ impl ProblemKind {
             Self::DamagedIndex => "damaged_index",
             Self::StoppedPartition => "stopped_partition",
             Self::LostVolumes => "lost_volumes",
+            Self::LostWrites => "lost_writes",
+            Self::ForkedHistory => "forked_history",
         }
     }
 }
@@ -125,6 +133,11 @@ impl Problems {
 
     pub(crate) fn has(&self, kind: ProblemKind) -> bool {
         self.0.lock().get(&kind).is_some_and(|problems| !problems.is_empty())
+    }
+
+    /// The message of the first problem of a kind.
+    pub(crate) fn message(&self, kind: ProblemKind) -> Option<String> {
+        Some(self.0.lock().get(&kind)?.first()?.message.clone())
     }
 
     pub(crate) fn all(&self) -> Vec<Problem> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::config::CAUGHT_UP_LAG;
+use crate::health::problems::ProblemKind;
 use crate::machine::{GroupId, NodeId};
 use crate::node_core::Core;
 use crate::replica::group::Group;
@@ -36,6 +37,15 @@ pub(crate) fn of_replicas(core: &Core, is_enough: LeaderRule) -> Result<(), Stri
     }
     let mut groups = core.active_groups();
     groups.retain(|group| !group.is_joining());
+    let faults = [
+        (groups.iter().any(|group| group.log.is_abandoned()), ProblemKind::ForkedHistory),
+        (groups.iter().any(|group| group.log.is_in_doubt()), ProblemKind::LostWrites),
+    ];
+    if let Some(reason) =
+        faults.iter().filter(|fault| fault.0).find_map(|fault| core.problems.message(fault.1))
+    {
+        return Err(reason);
+    }
     // Before the engine's metrics are borrowed: see `api::status::status_of`.
     let mut silent = groups.iter().filter(|group| heard_leader(core, group).is_none()).peekable();
     if let Some(first) = silent.peek().map(|group| group.id.0)

@@ -9,7 +9,7 @@ use openraft::{Instant as _, ServerState};
 use parking_lot::Mutex;
 use quorumail_journal::mutation::{self, Mutation};
 use quorumail_proto::peer::Standing;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +20,8 @@ use crate::replica::quiescence_state::Quiet;
 use crate::requests::read_quorum::ReadQuorum;
 use crate::snapshots::snapshot_slot::Incoming;
 use crate::storage::log::GroupLog;
-use crate::types::{AppendRequest, LogId, Membership, VoteRequest, term_of};
+use crate::storage::tip::{Role, Synced, Tip};
+use crate::types::{AppendRequest, LogId, Membership, NO_NODE, Vote, VoteRequest, term_of};
 
 /// Why a replica that has stopped applying fails a request. Peers receive this text, and do not retry.
 pub(crate) const STOPPED: &str = "the group has stopped at a command that cannot be applied";
@@ -54,6 +55,8 @@ pub(crate) struct Group {
     proof: watch::Sender<Option<LogId>>,
     /// The lowest term whose leader may be followed by a replica that may not vote yet; see [`crate::replica::rejoin`].
     follows_from: Mutex<Option<u64>>,
+    /// Notified when the replica must rejoin its group while it runs.
+    pub(crate) doubted: Notify,
     /// Cancelled when the replica is removed or the node stops.
     pub(crate) stop: CancellationToken,
     /// Whether it was created at run time, and has not caught up since.
@@ -101,6 +104,7 @@ impl Group {
             leader: watch::Sender::new(Leader::default()),
             proof: watch::Sender::new(None),
             follows_from: Mutex::new(None),
+            doubted: Notify::new(),
             incoming: Incoming::default(),
             heard: AtomicU64::new(0),
             released: Mutex::new(None),
@@ -119,7 +123,8 @@ impl Group {
     /// the very first leader of a new group, whose log is the initial membership and nothing else, until it has
     /// applied everything that was committed when a leader first wrote to it. That is remembered on disk.
     ///
-    /// A replica that was emptied for a rebuild knows where its log ended, and votes as that log would.
+    /// A replica that was emptied for a rebuild knows where its log ended, and votes as that log would. So does one in
+    /// doubt, once the others have reported how far its log can have reached.
     pub(crate) fn may_vote_for(&self, request: &VoteRequest) -> bool {
         if mutation::is(Mutation::VoteOnEmptyDisk) {
             return true;
@@ -127,7 +132,8 @@ impl Group {
         if let Some(end) = self.log.former_end() {
             return request.last_log_id >= Some(end);
         }
-        self.log.is_proven() || request.last_log_id.is_none_or(|last| last.index == 0)
+        let is_first_election = request.last_log_id.is_none_or(|last| last.index == 0);
+        self.log.is_proven() || (is_first_election && !self.log.is_in_doubt() && !self.log.is_abandoned())
     }
 
     /// Whether this replica may accept anything from a leader of the term.
@@ -138,7 +144,52 @@ impl Group {
         // A replica that is being rebuilt has kept its vote, so the engine rejects deposed leaders.
         self.log.is_proven()
             || self.log.former_end().is_some()
-            || self.follows_from.lock().is_some_and(|lowest| term >= lowest)
+            || (self.follows_from.lock().is_some_and(|lowest| term >= lowest) && !self.log.is_abandoned())
+    }
+
+    /// Stops voting and following until the replica has [rejoined](crate::replica::rejoin).
+    pub(crate) fn doubt(&self) {
+        *self.follows_from.lock() = None;
+        self.proof.send_replace(None);
+        self.log.doubt();
+        self.elections.allow(&self.raft, false);
+        self.doubted.notify_one();
+    }
+
+    /// Stops voting and following, because the group has gone on with another history.
+    pub(crate) fn abandon(&self) {
+        self.log.abandon();
+        self.elections.allow(&self.raft, false);
+    }
+
+    /// Gives the vote of a term to no node, unless the replica has reached that term. Returns whether it has now; the
+    /// engine refuses while a leader's lease lasts.
+    pub(crate) async fn raise_term(&self, term: u64) -> bool {
+        if self.log.term() < term {
+            // The result shows in the log.
+            let _ = self.raft.vote(VoteRequest::new(Vote::new(term, NO_NODE), self.log.last())).await;
+        }
+        self.log.term() >= term
+    }
+
+    pub(crate) fn synced(&self) -> Option<Synced> {
+        let applied = self.applied.borrow().last;
+        self.log.synced(applied)
+    }
+
+    pub(crate) fn tip(&self, lease: Duration) -> Tip {
+        let led_term = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
+        };
+        let applied = self.applied.borrow().last;
+        let mut tip = self.log.tip(applied);
+        if led_term == Some(tip.term) {
+            let has_committed = tip.committed.is_some_and(|committed| term_of(&committed) == tip.term);
+            tip.role = if has_committed && self.leads(lease) { Role::ConfirmedLeader } else { Role::Leader };
+        }
+        tip
     }
 
     /// Leaders of this term and later ones may be followed.

@@ -1,4 +1,4 @@
-//! What a replica that has lost its disk must learn before it follows a leader again.
+//! What a replica that has lost its disk, or data on it, must learn before it follows a leader again.
 //!
 //! An empty replica no longer knows what it acknowledged, or to whom. Withholding its vote (`Group::may_vote_for`) is
 //! not enough. A leader that was deposed during a partition, and does not know it, could commit with the help of the
@@ -16,39 +16,153 @@
 //!
 //! A replica that is created for a group moving to this node goes through the same steps, because the node may have
 //! held a replica of that group before.
+//!
+//! A replica in doubt has a log, but may have lost its end (ADR 74). The same respondents also report where their logs
+//! end. The most recent of those has every committed entry, so it serves as the replica's former end: the replica votes
+//! for candidates that have reached it, and is proven once it has itself. If so many replicas have lost data that there
+//! are too few respondents, it waits for all voters. The most recent log then continues, but may lack entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
+use quorumail_journal::NoteWrite;
 use quorumail_proto::peer::Standing;
+use tokio::time::sleep;
 
 use crate::machine::NodeId;
 use crate::node_core::Core;
 use crate::replica::group::Group;
 use crate::transport::handshake::Handshake;
+use crate::types::LogId;
+use crate::witness::fork;
 
 /// The interval between rounds of Hello.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// What a replica in doubt cannot have passed before its loss.
+struct Bound {
+    term: u64,
+    /// `None` if a respondent runs a version before 0.6.0. The replica then waits for a leader, as an empty one does.
+    end: Option<LogId>,
+    /// Whether the respondents have every committed entry.
+    is_certain: bool,
+}
+
+/// Gives the replica its right to vote, whenever it lacks it.
+pub(crate) async fn run(core: Arc<Core>, handshake: Arc<Handshake>, group: Arc<Group>) {
+    loop {
+        let rejoin = async {
+            if group.log.is_in_doubt() {
+                resolve_doubt(&core, &handshake, &group).await;
+            } else {
+                let proving = async {
+                    group.prove_when_caught_up().await;
+                    core.let_elect(&group);
+                };
+                tokio::join!(learn_lowest_term(&core, &handshake, &group), proving);
+            }
+            core.let_elect(&group);
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            () = group.doubted.notified() => {}
+            () = rejoin => {}
+        }
+    }
+}
+
 /// Asks until it is known which leaders the replica may follow.
-pub(crate) async fn learn_lowest_term(core: Arc<Core>, handshake: Arc<Handshake>, group: Arc<Group>) {
+async fn learn_lowest_term(core: &Core, handshake: &Handshake, group: &Group) {
     while !group.log.is_proven() {
-        let replies = handshake.hello_all().await;
-        let reported: BTreeMap<NodeId, Standing> = replies
-            .iter()
-            .filter_map(|reply| {
-                let standing = reply.standings.iter().find(|standing| standing.group == group.id.0)?;
-                Some((reply.node, standing.clone()))
-            })
-            .collect();
+        let replies = standings(handshake, group).await.into_iter();
+        let reported = replies.filter_map(|(node, standing)| Some((node, standing?))).collect();
         if let Some(term) = lowest_term(core.config.node, &reported) {
             tracing::debug!(group = group.id.0, term, "following leaders from this term on");
             group.follow_from(term);
             return;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
+}
+
+async fn resolve_doubt(core: &Core, handshake: &Handshake, group: &Group) {
+    let bound = loop {
+        if let Some(bound) = survey(core, handshake, group).await {
+            break bound;
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+    if !bound.is_certain {
+        tracing::error!(group = group.id.0, "most disks have lost data; the most recent log continues");
+        core.memory.state.lock().doubt.needs_renewal = true;
+        while core.memory.save(&core.journal, NoteWrite::Unsynced).await.is_err() {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+    // It may have voted in any term up to this one.
+    while !group.raise_term(bound.term).await {
+        sleep(POLL_INTERVAL).await;
+    }
+    group.follow_from(bound.term);
+    group.log.set_former_end(bound.end);
+    if bound.end.is_none() {
+        group.prove_when_caught_up().await;
+        return;
+    }
+    while group.log.last() < bound.end {
+        sleep(POLL_INTERVAL).await;
+    }
+    group.log.prove().await;
+    tracing::info!(group = group.id.0, "the replica has all that it can have lost, and may vote");
+}
+
+/// `None` if too few nodes have responded.
+async fn survey(core: &Core, handshake: &Handshake, group: &Group) -> Option<Bound> {
+    let replies = standings(handshake, group).await;
+    let links: Vec<_> = replies.keys().filter_map(|node| core.links.get(*node)).collect();
+    // The second comparison begins after the reply to Hello.
+    for _ in 0..2 {
+        join_all(links.iter().map(|link| link.clearance.next_attempt())).await;
+    }
+    let (mut reported, mut ends) = (BTreeMap::new(), vec![Some(group.log.last())]);
+    for link in &links {
+        let node = link.peer.id;
+        if link.clearance.has_conflict(group.id) {
+            // It has nothing of this replica's history, and reports the fork itself.
+            reported.insert(node, Standing { proven: true, term: 0, ..group.standing(false) });
+        } else if link.is_compared() {
+            let standing = replies[&node].clone();
+            ends.extend(
+                standing.as_ref().map(|_| fork::agreeing_tip(core, node, group.id).map(|tip| tip.last)),
+            );
+            reported.insert(node, standing.unwrap_or_default());
+        }
+    }
+    let end = ends.into_iter().collect::<Option<Vec<_>>>().and_then(|ends| ends.into_iter().max()?);
+    if let Some(term) = lowest_term(core.config.node, &reported) {
+        return Some(Bound { term, end, is_certain: true });
+    }
+    reported.insert(core.config.node, group.standing(false));
+    highest_term_of_all(&reported).map(|term| Bound { term, end, is_certain: false })
+}
+
+/// The replies to one round of Hello. A node without a replica has no standing.
+async fn standings(handshake: &Handshake, group: &Group) -> BTreeMap<NodeId, Option<Standing>> {
+    let standing = |standings: &[Standing]| standings.iter().find(|one| one.group == group.id.0).cloned();
+    handshake.hello_all().await.iter().map(|reply| (reply.node, standing(&reply.standings))).collect()
+}
+
+/// The highest term, if every voter has responded. The replica that has applied the most determines who they are.
+fn highest_term_of_all(reported: &BTreeMap<NodeId, Standing>) -> Option<u64> {
+    let best = reported.values().max_by_key(|one| (!one.voters.is_empty(), one.committed, one.term))?;
+    let votes = |node: &NodeId| best.voters.contains(node) || best.old_voters.contains(node);
+    let known = reported.iter().filter(|(node, _)| votes(node)).map(|(_, standing)| standing).chain([best]);
+    let mut voters = known.flat_map(|standing| standing.voters.iter().chain(&standing.old_voters));
+    let has_all = !best.voters.is_empty() && voters.all(|voter| reported.contains_key(voter));
+    has_all.then(|| reported.values().map(|standing| standing.term).max()).flatten()
 }
 
 /// The lowest term whose leader the empty replica on `me` may follow; `None` if too few nodes have responded.
@@ -109,6 +223,13 @@ mod tests {
             None,
             "it is not founded yet"
         );
+    }
+
+    #[test]
+    fn if_most_replicas_are_in_doubt_all_voters_must_answer() {
+        assert_eq!(highest_term_of_all(&reported(&[(0, 2, false, 9), (1, 3, false, 7)])), None);
+        let all = reported(&[(0, 2, false, 9), (1, 3, false, 7), (2, 4, true, 12)]);
+        assert_eq!(highest_term_of_all(&all), Some(4));
     }
 
     #[test]

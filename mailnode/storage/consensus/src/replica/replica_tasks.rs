@@ -19,20 +19,8 @@ pub(crate) fn spawn(core: &Arc<Core>, handshake: &Arc<Handshake>, group: &Arc<Gr
     core.run_until(group.stop.clone(), send_heartbeats(core.clone(), group.clone()));
     core.run_until(group.stop.clone(), quiescence::resume_elections(core.clone(), group.clone()));
     core.run_until(group.stop.clone(), stopped::recover(core.clone(), group.clone()));
-    if !group.log.is_proven() {
-        core.run_until(
-            group.stop.clone(),
-            rejoin::learn_lowest_term(core.clone(), handshake.clone(), group.clone()),
-        );
-        let (shared, proving) = (core.clone(), group.clone());
-        core.run_until(group.stop.clone(), async move {
-            if proving.prove_when_caught_up().await {
-                shared.let_elect(&proving);
-            }
-        });
-    } else if !core.availability.is_leaving() {
-        core.let_elect(group);
-    }
+    core.run_until(group.stop.clone(), rejoin::run(core.clone(), handshake.clone(), group.clone()));
+    core.let_elect(group);
 }
 
 async fn watch_leader(core: Arc<Core>, group: Arc<Group>) {

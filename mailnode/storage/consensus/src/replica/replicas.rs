@@ -12,13 +12,14 @@ use quorumail_proto::peer::MembersRequest;
 use crate::api::start_error::StartError;
 use crate::machine::{GroupId, MachineError, NodeId};
 use crate::node_core::Core;
-use crate::replica::adapter::{Adapter, Raft};
+use crate::replica::adapter::{Adapter, Applied, Raft};
 use crate::replica::group::{Group, Leader};
 use crate::replica::replica_tasks;
 use crate::requests::propose::{Attempt, Proposer};
 use crate::requests::read_quorum::ReadQuorum;
 use crate::runtime::{ShortWork, offload};
 use crate::storage::contents::Contents;
+use crate::storage::forced_log::fit_to_state;
 use crate::storage::log::GroupLog;
 use crate::storage::open::RecoveredLog;
 use crate::transport::handshake::Handshake;
@@ -85,7 +86,8 @@ impl Replicas {
                 held.push((group, contents.unwrap_or_default()));
             }
         }
-        let starts = held.into_iter().map(|(id, contents)| self.start_group(id, contents));
+        let starts =
+            held.into_iter().map(|(id, contents)| self.start_group(id, contents, recovered.may_have_lost));
         let started: Vec<Arc<Group>> =
             futures::stream::iter(starts).buffer_unordered(STARTS_AT_ONCE).try_collect().await?;
         self.core.groups.write().extend(started.into_iter().map(|group| (group.id, group)));
@@ -93,8 +95,22 @@ impl Replicas {
         Ok(())
     }
 
-    async fn start_group(&self, id: GroupId, contents: Contents) -> Result<Arc<Group>, StartError> {
+    async fn start_group(
+        &self,
+        id: GroupId,
+        mut contents: Contents,
+        may_have_lost: bool,
+    ) -> Result<Arc<Group>, StartError> {
         let failed = |reason: String| StartError::Group { group: id.0, reason };
+        if may_have_lost {
+            let machine = self.core.machine.clone();
+            let position =
+                offload(move || machine.position(id)).await.map_err(|error| failed(error.to_string()))??;
+            let applied =
+                position.map(|bytes| Applied::decode(id, &bytes)).transpose()?.and_then(|at| at.last);
+            let fitted = fit_to_state(&self.core.journal, id, &mut contents, applied).await;
+            fitted.map_err(|error| failed(error.to_string()))?;
+        }
         let purged = contents.purged();
         let log = GroupLog::new(id, self.core.journal.clone(), self.cache_share(), contents);
         let (machine, adapter_log) = (self.core.machine.clone(), log.clone());
@@ -189,7 +205,7 @@ impl Replicas {
             Some(vote) => Contents::forgotten(*vote),
             None => Contents::default(),
         };
-        let group = self.start_group(id, contents).await.map_err(|error| error.to_string())?;
+        let group = self.start_group(id, contents, false).await.map_err(|error| error.to_string())?;
         group.set_joining();
         self.forgotten.lock().remove(&id);
         self.proposer.forget_hint(id);

@@ -46,7 +46,9 @@ pub(crate) async fn confirm(core: &Core, group: &Group) -> Option<u64> {
         // A follower asks its leader, whose log is never behind its own.
         let peers = membership.voter_ids().filter(|peer| *peer != me && (leader == me || leader == *peer));
         let peers = peers.filter(|peer| is_pair(*peer, membership.get_joint_config()));
-        peers.filter_map(|peer| core.links.get(peer)).find(|link| is_responsive(core, link))?
+        peers
+            .filter_map(|peer| core.links.get(peer))
+            .find(|link| is_responsive(core, link) && link.is_clear(group.id))?
     };
     let Ok(Some(answer)) = timeout(core.config.heartbeat, ask(&link, group.id)).await else {
         *link.unanswered_question.lock() = Some(Instant::now());

@@ -658,9 +658,13 @@ impl Proposer {
         let Some(link) = self.core.links.get(leader) else {
             return Attempt::Failed(format!("node {leader} is not configured"));
         };
-        let mut client = match link.client() {
-            Ok(client) => client,
-            Err(reason) => return Attempt::Failed(reason),
+        // An index of another history says nothing about the replica here.
+        let mut client = match self.while_leading(group, &link, 0, link.clear(group)).await {
+            Some(cleared) => match cleared.and_then(|()| link.client()) {
+                Ok(client) => client,
+                Err(reason) => return Attempt::Failed(reason),
+            },
+            None => return Attempt::NotLeader(None),
         };
         let within = within.min(FORWARD_TIMEOUT);
         let request = ReadIndexRequest { group: group.0, timeout_ms: milliseconds(within) };

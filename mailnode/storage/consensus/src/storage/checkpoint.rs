@@ -15,6 +15,7 @@ use crate::replica::group::Group;
 use crate::replica::replicas::Replicas;
 use crate::runtime::offload;
 use crate::storage::log;
+use crate::witness;
 
 /// The most entries of a group that are kept beyond the retention for snapshot receivers; about 40 MB of memory.
 const MAX_RETAINED_FOR_RECEIVERS: u64 = 1_000_000;
@@ -85,6 +86,7 @@ impl Checkpointer {
                 Ok(Err(error)) => return self.core.fatal.report(error.to_string()),
                 Err(error) => return self.core.fatal.report(format!("checkpoint did not finish: {error}")),
             }
+            witness::watch::checkpoint(&self.core).await;
             for (group, applied) in covered {
                 group.log.expire_cache();
                 self.purge(&group, applied).await;

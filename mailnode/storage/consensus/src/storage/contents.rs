@@ -7,6 +7,8 @@ use quorumail_journal::Position;
 use tokio::time::Instant;
 
 use crate::storage::record::{self, Base, Decoded, SkipMark};
+use crate::storage::terms::Terms;
+use crate::storage::tip::Synced;
 use crate::types::{Entry, LogId, Vote, command_bytes, log_id, term_of};
 
 /// A committed entry leaves the cache after this time, by which a healthy group has replicated and applied it.
@@ -19,6 +21,28 @@ pub(super) struct Slot {
     pub(super) position: Position,
 }
 
+/// Whether a replica can rely on what its disk holds. ADR 74.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Trust {
+    #[default]
+    Intact,
+    /// The disk has lost synced data, perhaps of this log.
+    InDoubt,
+    /// The group has gone on without entries that this replica has committed.
+    Abandoned,
+}
+
+/// What a leader has that is different in a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Contradiction {
+    /// Another leader of the same term.
+    Leader,
+    /// An entry in place of a committed one.
+    Committed,
+    /// An entry in place of one that is not known to be committed. That is normal after an election.
+    Tail,
+}
+
 /// A group's log state: replayed from the journal, and updated by later writes.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
@@ -26,8 +50,14 @@ pub(crate) struct Contents {
     pub(super) purged: Option<LogId>,
     pub(super) committed: Option<LogId>,
     pub(super) proven: bool,
-    /// The last entry before the log was emptied for a rebuild; see [`crate::storage::rebuild`]. Not in the journal.
+    /// An entry that the log had not passed before it was [emptied](crate::storage::rebuild) or lost data. Not in the
+    /// journal.
     pub(crate) former_end: Option<LogId>,
+    /// Not in the journal.
+    pub(super) trust: Trust,
+    /// Whether a recovery has rewritten the log during this start.
+    pub(crate) is_forced: bool,
+    pub(crate) terms: Terms,
     /// Whether the replica was removed from this node.
     pub(super) forgotten: bool,
     /// Log index of `slots[0]`.
@@ -51,6 +81,41 @@ impl Contents {
     /// The last vote, if the replica was removed and none has been created since.
     pub(crate) fn is_forgotten(&self) -> Option<Option<Vote>> {
         self.forgotten.then_some(self.vote)
+    }
+
+    /// Whether the replica may vote.
+    pub(super) fn is_proven(&self) -> bool {
+        self.proven && self.trust == Trust::Intact
+    }
+
+    /// The vote and the last entry of a replayed log, if the replica has the right to vote.
+    pub(crate) fn end_with_vote(&self) -> Option<Synced> {
+        self.proven.then(|| Synced { term: self.term(), entry: self.last() })
+    }
+
+    /// Compares the ascending ids that a leader sends with this log. `None` also for a deposed leader, which the engine
+    /// rejects.
+    pub(super) fn contradiction(
+        &self,
+        leader: &Vote,
+        ids: impl Iterator<Item = LogId>,
+    ) -> Option<Contradiction> {
+        let (own, theirs) = (self.vote?, leader.leader_id);
+        if theirs.term < own.leader_id.term {
+            return None;
+        }
+        if own.committed && theirs.term == own.leader_id.term && theirs.voted_for != own.leader_id.voted_for {
+            return Some(Contradiction::Leader);
+        }
+        let differs = |id: &LogId| self.terms.term_at(id.index).is_some_and(|term| term != term_of(id));
+        let first = ids.take_while(|id| id.index < self.next()).find(differs)?;
+        let is_committed = self.known_committed().is_some_and(|committed| committed.index >= first.index);
+        Some(if is_committed { Contradiction::Committed } else { Contradiction::Tail })
+    }
+
+    /// The last entry of this log that is known to be committed.
+    pub(super) fn known_committed(&self) -> Option<LogId> {
+        self.committed.min(self.last()).max(self.purged)
     }
 
     pub(crate) fn next(&self) -> u64 {
@@ -78,7 +143,7 @@ impl Contents {
         Some(ends)
     }
 
-    pub(super) fn push(&mut self, id: LogId, position: Position) -> Result<(), String> {
+    pub(super) fn push(&mut self, id: LogId, position: Position, digest: Option<u32>) -> Result<(), String> {
         if id.index != self.next() {
             return Err(format!("log index {} follows {:?}", id.index, self.last()));
         }
@@ -86,12 +151,14 @@ impl Contents {
             return Err(format!("term goes back from {:?} to {id}", self.last()));
         }
         self.slots.push_back(Slot { term: term_of(&id), position });
+        self.terms.push(id, digest);
         Ok(())
     }
 
     /// Forgets the last entry: a deliberate fault.
     pub(crate) fn forget_last(&mut self) {
         self.slots.pop_back();
+        self.terms.truncate(self.next());
     }
 
     pub(super) fn truncate_after(&mut self, last: Option<LogId>) {
@@ -102,9 +169,13 @@ impl Contents {
                 self.cache_bytes -= cached_size(&entry);
             }
         }
+        self.terms.truncate(self.next());
     }
 
     pub(super) fn purge(&mut self, upto: LogId) {
+        if upto.index >= self.next() {
+            self.terms.restart_at(upto);
+        }
         while self.first <= upto.index {
             if self.slots.pop_front().is_none() {
                 // A snapshot was installed beyond the end of the log: the log continues after the snapshot.
@@ -151,7 +222,7 @@ impl Contents {
                 if self.slots.is_empty() && self.purged.is_none_or(|purged| purged.index < id.index) {
                     self.first = id.index;
                 }
-                self.push(id, position).map_err(record::DecodeError)?;
+                self.push(id, position, record::command_digest([head])).map_err(record::DecodeError)?;
             }
             Decoded::Vote(vote) => self.replay_vote(vote)?,
             Decoded::Truncate(last) => self.truncate_after(last),
@@ -192,7 +263,7 @@ impl Contents {
     }
 
     fn replay_removal(&mut self) {
-        *self = Contents { oldest: self.oldest, ..Contents::forgotten(self.vote) };
+        *self = Contents { oldest: self.oldest, is_forced: self.is_forced, ..Contents::forgotten(self.vote) };
     }
 
     /// The last entry that was purged.
@@ -256,7 +327,7 @@ pub(super) mod tests {
     pub(in crate::storage) fn filled(entries: u64) -> Contents {
         let mut contents = Contents::default();
         for index in 0..entries {
-            contents.push(log_id(1, index), position(10)).unwrap();
+            contents.push(log_id(1, index), position(10), None).unwrap();
         }
         contents
     }
@@ -279,10 +350,10 @@ pub(super) mod tests {
     #[test]
     fn gaps_and_terms_that_go_back_are_refused() {
         let mut contents = filled(3);
-        assert!(contents.push(log_id(1, 4), position(1)).is_err(), "a gap");
-        assert!(contents.push(log_id(1, 2), position(1)).is_err(), "a second entry of one index");
-        assert!(contents.push(log_id(0, 3), position(1)).is_err(), "an older term");
-        assert!(contents.push(log_id(2, 3), position(1)).is_ok());
+        assert!(contents.push(log_id(1, 4), position(1), None).is_err(), "a gap");
+        assert!(contents.push(log_id(1, 2), position(1), None).is_err(), "a second entry of one index");
+        assert!(contents.push(log_id(0, 3), position(1), None).is_err(), "an older term");
+        assert!(contents.push(log_id(2, 3), position(1), None).is_ok());
     }
 
     #[test]
@@ -294,14 +365,14 @@ pub(super) mod tests {
         assert_eq!(contents.last(), Some(log_id(1, 6)));
         contents.truncate_after(None);
         assert_eq!(contents.last(), Some(log_id(1, 3)), "the purge mark is the end of an empty log");
-        contents.push(log_id(2, 4), position(1)).unwrap();
+        contents.push(log_id(2, 4), position(1), None).unwrap();
     }
 
     #[test]
     fn key_log_ids_are_the_last_of_every_term() {
         let mut contents = Contents::default();
         for (index, term) in [0, 1, 1, 1, 4, 4, 5].into_iter().enumerate() {
-            contents.push(log_id(term, index as u64), position(1)).unwrap();
+            contents.push(log_id(term, index as u64), position(1), None).unwrap();
         }
         let ends = vec![log_id(0, 0), log_id(1, 3), log_id(4, 5), log_id(5, 6)];
         assert_eq!(contents.ends_of_terms(0, 6), Some(ends));
@@ -352,7 +423,7 @@ pub(super) mod tests {
         let mut contents = filled(3);
         contents.purge(log_id(4, 99));
         assert_eq!(contents.last(), Some(log_id(4, 99)));
-        contents.push(log_id(4, 100), position(1)).unwrap();
+        contents.push(log_id(4, 100), position(1), None).unwrap();
     }
 
     pub(in crate::storage) fn entry(index: u64) -> Vec<u8> {

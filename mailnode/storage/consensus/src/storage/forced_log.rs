@@ -15,7 +15,9 @@ use crate::runtime::offload;
 use crate::storage::contents::Contents;
 use crate::storage::open::RecoveredLog;
 use crate::storage::record::{self, Base};
-use crate::types::{Command, Entry, Membership, Payload, StoredMembership, Vote, log_id, term_of};
+use crate::types::{
+    Command, Entry, LogId, Membership, NO_NODE, Payload, StoredMembership, Vote, log_id, term_of,
+};
 
 /// The log of one group on the node that is to become its only voter.
 pub struct ForcedLog<'a> {
@@ -35,7 +37,9 @@ impl<'a> ForcedLog<'a> {
         node: NodeId,
         term: u64,
     ) -> ForcedLog<'a> {
-        ForcedLog { journal, contents: recovered.groups.entry(group).or_default(), group, node, term }
+        let contents = recovered.groups.entry(group).or_default();
+        contents.is_forced = true;
+        ForcedLog { journal, contents, group, node, term }
     }
 
     /// Whether [`ForcedLog::finish`] or [`ForcedLog::start_after`] has succeeded before.
@@ -150,6 +154,31 @@ impl RecoveredLog {
         }
         Ok(())
     }
+}
+
+/// Makes a log that has lost records continue the state machine again, which has applied up to `applied`.
+pub(crate) async fn fit_to_state(
+    journal: &Journal,
+    group: GroupId,
+    contents: &mut Contents,
+    applied: Option<LogId>,
+) -> io::Result<()> {
+    let found = applied.and_then(|applied| contents.entry(applied.index)).map(|(id, _)| id);
+    let mut records = match applied {
+        Some(applied) if found == Some(applied) && !contents.is_whole() => {
+            vec![record::encode_purge(&applied)]
+        }
+        _ if contents.is_whole() && (found == applied || applied <= contents.purged()) => Vec::new(),
+        _ => {
+            let base = Base { vote: None, purged: applied, committed: applied, ..contents.base() };
+            vec![record::encode_forgotten(), record::encode_base(&base)]
+        }
+    };
+    let term = applied.map_or(0, |applied| term_of(&applied));
+    if contents.term() < term {
+        records.insert(0, record::encode_vote(&Vote::new(term, NO_NODE)));
+    }
+    append(journal, group, contents, records).await
 }
 
 /// Returns once the records are durable and part of `contents`.

@@ -18,13 +18,15 @@ use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use quorumail_journal::mutation::{self, Mutation};
-use quorumail_journal::{Journal, Position, Record, StreamId};
+use quorumail_journal::{Journal, Position, ReadError, Record, StreamId};
 use tokio::time::Instant;
 
 use crate::machine::GroupId;
 use crate::runtime::offload;
-use crate::storage::contents::{Contents, cached_size};
+use crate::storage::contents::{Contents, Contradiction, Trust, cached_size};
 use crate::storage::record::{self, SkipMark};
+use crate::storage::terms::Terms;
+use crate::storage::tip::{Role, Synced, Tip};
 use crate::types::{Entry, LogId, Payload, TypeConfig, Vote, log_id};
 
 /// Commands in one append request or one step of applying, in bytes. One larger command still goes alone.
@@ -49,6 +51,8 @@ struct Shared {
     contents: Mutex<Contents>,
     /// Log index after the last entry known to be on disk.
     durable: tokio::sync::watch::Sender<u64>,
+    /// The term of the last vote that is on disk.
+    durable_term: AtomicU64,
     /// Counts truncations, so that the completion of an append that has since been truncated is not credited to
     /// another.
     truncations: AtomicU64,
@@ -79,6 +83,7 @@ impl GroupLog {
             group,
             journal,
             cache_limit: AtomicU64::new(cache_limit),
+            durable_term: AtomicU64::new(contents.term()),
             contents: Mutex::new(contents),
             durable,
             truncations: AtomicU64::new(0),
@@ -104,19 +109,88 @@ impl GroupLog {
 
     /// Whether this replica may vote: it has every entry that was committed with its help before it lost its disk.
     pub(crate) fn is_proven(&self) -> bool {
-        self.0.contents.lock().proven
+        self.0.contents.lock().is_proven()
     }
 
-    /// The last entry before the log was emptied for a rebuild, until the replica has caught up.
+    /// An entry that the log had not passed before it was emptied or lost data, until the replica has caught up.
     pub(crate) fn former_end(&self) -> Option<LogId> {
         let contents = self.0.contents.lock();
-        contents.former_end.filter(|_| !contents.proven)
+        contents.former_end.filter(|_| !contents.is_proven() && contents.trust != Trust::Abandoned)
+    }
+
+    pub(crate) fn set_former_end(&self, end: Option<LogId>) {
+        self.0.contents.lock().former_end = end;
+    }
+
+    /// Withdraws the right to vote until [`GroupLog::prove`]. An empty replica without it rejoins as before.
+    pub(crate) fn doubt(&self) {
+        let mut contents = self.0.contents.lock();
+        contents.former_end = None;
+        if contents.trust == Trust::Intact && (contents.proven || contents.last().is_some()) {
+            contents.trust = Trust::InDoubt;
+        }
+    }
+
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.0.contents.lock().trust == Trust::InDoubt
+    }
+
+    /// Withdraws the right to vote for the rest of the process.
+    pub(crate) fn abandon(&self) {
+        self.0.contents.lock().trust = Trust::Abandoned;
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.0.contents.lock().trust == Trust::Abandoned
+    }
+
+    pub(crate) fn contradiction(
+        &self,
+        leader: &Vote,
+        ids: impl Iterator<Item = LogId>,
+    ) -> Option<Contradiction> {
+        self.0.contents.lock().contradiction(leader, ids)
+    }
+
+    /// Whether the log has entries that are not known to be committed.
+    pub(crate) fn has_uncommitted(&self) -> bool {
+        let contents = self.0.contents.lock();
+        contents.known_committed() < contents.last()
+    }
+
+    /// What a later start of this replica must find, given the entry that it has applied. `None` if it may not vote.
+    pub(crate) fn synced(&self, applied: Option<LogId>) -> Option<Synced> {
+        // A snapshot is applied before the log records it.
+        let entry = applied.filter(|applied| applied.index < *self.0.durable.borrow());
+        self.is_proven().then(|| Synced { term: self.0.durable_term.load(Ordering::Acquire), entry })
+    }
+
+    /// The log of a follower that has applied this entry.
+    pub(crate) fn tip(&self, applied: Option<LogId>) -> Tip {
+        let synced = self.synced(applied);
+        let contents = self.0.contents.lock();
+        let (committed, last) = (contents.known_committed(), contents.last());
+        Tip {
+            term: contents.term(),
+            role: Role::Follower,
+            committed,
+            last,
+            terms: contents.terms.clone(),
+            synced,
+        }
+    }
+
+    pub(crate) fn committed_terms(&self) -> Terms {
+        let contents = self.0.contents.lock();
+        let mut terms = contents.terms.clone();
+        terms.truncate(contents.known_committed().map_or(0, |committed| committed.index + 1));
+        terms
     }
 
     /// The index of the last entry, durable or not, and whether the replica may vote, both at the same instant.
     pub(crate) fn reach(&self) -> (Option<u64>, bool) {
         let contents = self.0.contents.lock();
-        (contents.last().map(|last| last.index), contents.proven)
+        (contents.last().map(|last| last.index), contents.is_proven())
     }
 
     /// The term of this replica's latest vote.
@@ -137,7 +211,11 @@ impl GroupLog {
         };
         // See `save_vote` for why the error is ignored.
         let _ = on_disk.await;
-        self.0.contents.lock().proven = true;
+        let mut contents = self.0.contents.lock();
+        contents.proven = true;
+        if contents.trust == Trust::InDoubt {
+            contents.trust = Trust::Intact;
+        }
     }
 
     /// How far this replica is in skipping an entry; `None` if no administrator has asked for that.
@@ -284,7 +362,15 @@ impl GroupLog {
     }
 
     fn read_one(&self, id: LogId, position: Position) -> io::Result<Entry> {
-        let payload = self.0.journal.read(position).map_err(io::Error::other)?;
+        let payload = self.0.journal.read(position).map_err(|error| {
+            // The node stops for this, and would meet the record again at every start.
+            if matches!(error, ReadError::Damaged { .. })
+                && let Err(error) = self.0.journal.record_damage(position)
+            {
+                tracing::error!(%error, "failed to record the damage of the log");
+            }
+            io::Error::other(error)
+        })?;
         let entry = record::decode_entry(&payload).map_err(io::Error::other)?;
         if entry.log_id != id {
             return Err(io::Error::other(format!("found log entry {} where {id} should be", entry.log_id)));
@@ -434,7 +520,9 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
             self.append_now(record::encode_vote(vote)).1
         };
         // The journal either calls back or stops the process, except when it is closed under us at shutdown.
-        let _ = on_disk.await;
+        if on_disk.await.is_ok() {
+            self.0.durable_term.store(vote.leader_id.term, Ordering::Release);
+        }
         Ok(())
     }
 
@@ -463,7 +551,10 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         while self.0.journal.pending_bytes() > MAX_JOURNAL_BACKLOG {
             tokio::time::sleep(BACKLOG_PAUSE).await;
         }
-        let records = entries.iter().map(|entry| self.record(record::encode_entry(entry))).collect();
+        let records: Vec<Record> =
+            entries.iter().map(|entry| self.record(record::encode_entry(entry))).collect();
+        let digest = |record: &Record| record::command_digest(record.payload.iter().map(|piece| &piece[..]));
+        let digests: Vec<Option<u32>> = records.iter().map(digest).collect();
         let shared = self.0.clone();
         let truncations = shared.truncations.load(Ordering::Acquire);
         let mut contents = self.0.contents.lock();
@@ -481,8 +572,8 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         assert_eq!(positions.len(), entries.len(), "the journal gives one position a record");
         let now = Instant::now();
         contents.expire_cache(now);
-        for (entry, position) in entries.into_iter().zip(positions) {
-            contents.push(entry.log_id, position).map_err(io::Error::other)?;
+        for ((entry, position), digest) in entries.into_iter().zip(positions).zip(digests) {
+            contents.push(entry.log_id, position, digest).map_err(io::Error::other)?;
             contents.cache_bytes += cached_size(&entry);
             contents.cache.push_back((entry, now));
         }
@@ -514,11 +605,22 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        let mut contents = self.0.contents.lock();
-        self.0.journal.append_unsynced(vec![self.record(record::encode_purge(&upto))]);
-        contents.purge(upto);
-        let next = contents.next();
-        drop(contents);
+        let (next, on_disk) = {
+            let mut contents = self.0.contents.lock();
+            // After a snapshot, this record alone says how far the log reaches.
+            let on_disk = if upto.index >= *self.0.durable.borrow() {
+                Some(self.append_now(record::encode_purge(&upto)).1)
+            } else {
+                self.0.journal.append_unsynced(vec![self.record(record::encode_purge(&upto))]);
+                None
+            };
+            contents.purge(upto);
+            (contents.next(), on_disk)
+        };
+        if let Some(on_disk) = on_disk {
+            // See `save_vote` for why the error is ignored.
+            let _ = on_disk.await;
+        }
         self.0.durable.send_if_modified(|durable| {
             *durable = (*durable).max(next.min(upto.index + 1));
             true

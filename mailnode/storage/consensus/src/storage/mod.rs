@@ -10,3 +10,5 @@ pub(crate) mod open;
 pub(crate) mod rebuild;
 pub(crate) mod record;
 pub(crate) mod seed;
+pub(crate) mod terms;
+pub(crate) mod tip;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorumail_journal::mutation::{self, Mutation};
-use quorumail_journal::{Disk, Journal, Options, Position, Pump, StreamId};
+use quorumail_journal::{Disk, Journal, OnDamage, Options, Position, Pump, StreamId};
 
 use crate::machine::GroupId;
 use crate::storage::contents::Contents;
@@ -34,6 +34,8 @@ pub enum OpenError {
 pub struct RecoveredLog {
     pub(crate) groups: BTreeMap<GroupId, Contents>,
     pub(crate) is_founded: bool,
+    /// Whether the logs may lack records, and so may not fit the state machine.
+    pub(crate) may_have_lost: bool,
 }
 
 impl RecoveredLog {
@@ -60,7 +62,17 @@ const FIRST_OTHER_STREAM: u32 = u32::MAX - 255;
 /// # Errors
 /// When the journal cannot be opened or its records do not form a valid log; the node must not start then.
 pub fn open_log(options: Options) -> Result<(Journal, RecoveredLog), OpenError> {
-    rebuild(|visit| Journal::open(options, visit))
+    open_log_with(options, OnDamage::Refuse)
+}
+
+/// Like [`open_log`]. With [`OnDamage::Truncate`], the replicas of a damaged journal are refilled by their peers.
+///
+/// # Errors
+/// As [`open_log`].
+pub fn open_log_with(options: Options, on_damage: OnDamage) -> Result<(Journal, RecoveredLog), OpenError> {
+    let (journal, recovered) = rebuild(|visit| Journal::open_with(options, on_damage, visit))?;
+    check_whole(&journal, &recovered)?;
+    Ok((journal, recovered))
 }
 
 /// Like [`open_log`], on any disk and with a pump that the caller drives.
@@ -71,7 +83,21 @@ pub fn open_log_on(
     disk: Arc<dyn Disk>,
     options: &Options,
 ) -> Result<(Journal, Pump, RecoveredLog), OpenError> {
-    let ((journal, pump), recovered) = rebuild(|visit| Journal::open_on(disk, options, visit))?;
+    open_log_on_with(disk, options, OnDamage::Refuse)
+}
+
+/// Like [`open_log_with`], on any disk and with a pump that the caller drives.
+///
+/// # Errors
+/// As [`open_log`].
+pub fn open_log_on_with(
+    disk: Arc<dyn Disk>,
+    options: &Options,
+    on_damage: OnDamage,
+) -> Result<(Journal, Pump, RecoveredLog), OpenError> {
+    let ((journal, pump), recovered) =
+        rebuild(|visit| Journal::open_on_with(disk, options, on_damage, visit))?;
+    check_whole(&journal, &recovered)?;
     Ok((journal, pump, recovered))
 }
 
@@ -97,13 +123,18 @@ fn rebuild<J>(
     if mutation::is(Mutation::ForgetLastEntryAtStart) {
         recovered.groups.values_mut().for_each(Contents::forget_last);
     }
-    match recovered.groups.iter().find(|(_, contents)| !contents.is_whole()) {
+    Ok((journal, recovered))
+}
+
+/// The record of a purge may be among the journal's losses. The state machine then tells where the log begins.
+fn check_whole(journal: &Journal, recovered: &RecoveredLog) -> Result<(), OpenError> {
+    match recovered.groups.iter().find(|(_, contents)| !contents.is_whole() && journal.losses().is_empty()) {
         Some((group, contents)) => Err(OpenError::Log {
             group: group.0,
             segment: contents.oldest_segment().unwrap_or(0),
             offset: 0,
             reason: "its first entries are missing, and there is no record of a purge".to_owned(),
         }),
-        None => Ok((journal, recovered)),
+        None => Ok(()),
     }
 }

@@ -199,6 +199,17 @@ pub fn command_index(head: &[u8]) -> Result<Option<u64>, String> {
     }
 }
 
+/// A digest of the start of a record's payload, if it carries a command. That start includes the command's id.
+pub(crate) fn command_digest<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Option<u32> {
+    let (mut head, mut len) = ([0; HEAD_BYTES], 0);
+    for piece in pieces {
+        let taken = piece.len().min(HEAD_BYTES - len);
+        head[len..len + taken].copy_from_slice(&piece[..taken]);
+        len += taken;
+    }
+    (head[COMMAND_OFFSET as usize - 1] == PAYLOAD_COMMAND).then(|| crc32c::crc32c(&head[..len]))
+}
+
 /// Log id and kind of payload, from a record's bytes after kind and version.
 fn entry_head(rest: &[u8]) -> Result<(LogId, u8), DecodeError> {
     let short = || DecodeError("the head of a log entry is truncated".into());

@@ -16,10 +16,11 @@ use crate::config::Connector;
 use crate::health::link_health::LinkHealth;
 use crate::health::peer_status::PeerPulse;
 use crate::health::unreadable::Unreadable;
-use crate::machine::{NodeId, StateMachine};
+use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::metrics::Counters;
 use crate::snapshots::snapshot_senders::SnapshotSenders;
 use crate::transport::append_pacing::AppendPacer;
+use crate::transport::clearance::Clearance;
 use crate::transport::lane::{Calls, Lane, client, status_text};
 
 /// Forwarded commands share the log's stream, and so its writes, while both lanes together have at most this many bytes
@@ -40,6 +41,8 @@ pub(crate) struct Link {
     pub(crate) pulse: PeerPulse,
     /// The results of the probes.
     pub(crate) health: LinkHealth,
+    /// The comparison of the logs.
+    pub(crate) clearance: Clearance,
     /// When the peer last failed to answer the question that confirms a read.
     pub(crate) unanswered_question: Mutex<Option<Instant>>,
     /// Whether pulses to it have been started.
@@ -63,6 +66,7 @@ impl Link {
             channel: Mutex::new(None),
             pulse: PeerPulse::default(),
             health: LinkHealth::default(),
+            clearance: Clearance::default(),
             unanswered_question: Mutex::new(None),
             pulsing: AtomicBool::new(false),
             stop,
@@ -84,6 +88,30 @@ impl Link {
             *channel = Some(self.fresh_channel()?);
         }
         Ok(channel.clone().expect("was just set"))
+    }
+
+    /// Whether the logs were compared with those of the peer's present process.
+    pub(crate) fn is_compared(&self) -> bool {
+        self.clearance.is_current(&self.pulse)
+    }
+
+    /// Whether the two replicas of the group may work together.
+    pub(crate) fn is_clear(&self, group: GroupId) -> bool {
+        self.is_compared() && !self.clearance.has_conflict(group)
+    }
+
+    /// Like [`Link::is_clear`], after a new comparison if one is needed.
+    pub(crate) async fn clear(&self, group: GroupId) -> Result<(), String> {
+        if !self.is_compared() {
+            self.clearance.next_attempt().await;
+            if !self.is_compared() {
+                return Err(format!("node {} does not respond to the comparison of the logs", self.peer.id));
+            }
+        }
+        match self.clearance.has_conflict(group) {
+            true => Err(format!("node {} has another history of group {}", self.peer.id, group.0)),
+            false => Ok(()),
+        }
     }
 
     /// Forwards a command or a query to the peer.

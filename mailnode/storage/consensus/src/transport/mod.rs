@@ -3,6 +3,7 @@
 
 pub(crate) mod append_pacing;
 pub(crate) mod batches;
+pub(crate) mod clearance;
 pub(crate) mod commit_deferral;
 pub(crate) mod handshake;
 pub(crate) mod lane;

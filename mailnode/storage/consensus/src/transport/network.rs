@@ -83,10 +83,12 @@ enum Call {
 }
 
 impl Network {
-    fn link(&self) -> Result<Arc<Link>, RpcError> {
-        self.links
-            .get(self.target)
-            .ok_or_else(|| unreachable(format!("node {} is not configured", self.target)))
+    /// The link to the peer, once the logs have been compared.
+    async fn link(&self) -> Result<Arc<Link>, RpcError> {
+        let link = self.links.get(self.target);
+        let link = link.ok_or_else(|| unreachable(format!("node {} is not configured", self.target)))?;
+        link.clear(self.group).await.map_err(unreachable)?;
+        Ok(link)
     }
 
     async fn call<Answer: serde::de::DeserializeOwned>(
@@ -94,7 +96,7 @@ impl Network {
         call: Call,
         request: &impl serde::Serialize,
     ) -> Result<Answer, RpcError> {
-        let link = self.link()?;
+        let link = self.link().await?;
         let mut client = link.client().map_err(unreachable)?;
         let request = GroupCall { group: self.group.0, format: FORMAT, payload: wire::encode(request) };
         let answer = async {
@@ -264,7 +266,7 @@ impl NetStreamAppend<TypeConfig> for Network {
     {
         Box::pin(async move {
             if let Some((every, read_quorum)) = &self.beats {
-                let link = self.link()?;
+                let link = self.link().await?;
                 let heartbeat = input.next().await.ok_or_else(|| unreachable("there is nothing to send"))?;
                 let (term, sequence) = (heartbeat.vote.leader_id.term, read_quorum.begin());
                 let answer = send_heartbeat(&link, self.group, heartbeat, *every).await.map_err(unreachable);
@@ -275,7 +277,7 @@ impl NetStreamAppend<TypeConfig> for Network {
                 return Ok(Box::pin(futures::stream::iter([answer])) as BoxStream<'s, _>);
             }
             let opened = async {
-                let link = self.link()?;
+                let link = self.link().await?;
                 let session = link.log.session(true).await.map_err(unreachable)?;
                 Ok((link, session))
             };
@@ -313,14 +315,15 @@ impl NetSnapshot<TypeConfig> for Network {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let link = self.link()?;
         let asked = snapshot.meta.last_log_id.map_or(0, |id| id.index);
+        let send = async {
+            let link = self.link().await?;
+            snapshot_out::send(&self.links, &link, self.group, vote, asked).await.map_err(unreachable)
+        };
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = snapshot_out::send(&self.links, &link, self.group, vote, asked) => {
-                Ok(sent.map_err(unreachable)?)
-            }
+            sent = send => Ok(sent?),
         }
     }
 }

@@ -6,6 +6,7 @@ mod cluster;
 mod committed;
 mod disk_pressure;
 mod faults;
+mod forgetting;
 mod growth;
 mod half_dead;
 mod kit;

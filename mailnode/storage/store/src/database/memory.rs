@@ -96,6 +96,15 @@ impl MemoryIndex {
         state.epoch += 1;
     }
 
+    /// Another index with the state of the last checkpoint.
+    #[must_use]
+    pub fn checkpointed_copy(&self) -> MemoryIndex {
+        let copy = MemoryIndex::default();
+        copy.0.lock().durable = self.0.lock().durable.clone();
+        copy.crash(0);
+        copy
+    }
+
     pub(crate) fn open(&self) -> Opened {
         Opened { index: self.clone(), epoch: self.0.lock().epoch }
     }

@@ -43,6 +43,8 @@ fn describe(problem: &NodeProblem) -> Problem {
         "stopped_partition" => (Severity::Critical, Some("PartitionStopped")),
         "lost_volumes" => (Severity::Critical, Some("VolumesLost")),
         NodeProblem::REFUSED_VOLUME => (Severity::Critical, Some("VolumesLost")),
+        "lost_writes" => (Severity::Critical, Some("DiskLostWrites")),
+        "forked_history" => (Severity::Critical, Some("HistoryForked")),
         // From a newer mailnode.
         _ => (Severity::Warning, None),
     };
