@@ -72,6 +72,7 @@ sim: $(if $(SEED),,sim-check) ## Simulated clusters under faults: SEEDS=n histor
 ifeq ($(SEED),)
 	$(SIM) run -q --profile sim -p quorumail-sim --bin simulate -- --seeds $(SEEDS)
 	$(SIM) run -q --profile sim -p quorumail-sim --bin simulate -- --seeds $$(($(SEEDS) / 20)) --from 1000000000
+	$(SIM) run -q --profile sim -p quorumail-sim --bin simulate -- --seeds $$(($(SEEDS) / 5)) --from 2000000000
 else
 	$(SIM) run -q --profile sim -p quorumail-sim --bin simulate -- --seed $(SEED)
 endif

@@ -11,6 +11,7 @@ import random
 import sys
 import time
 
+import lost_writes
 import probes
 
 # Free bytes of a disk of 2 GiB: between the marks below which no new mail is taken and nothing is written at all (256 and
@@ -222,6 +223,39 @@ def forgotten(stage, node):
     node.kill()
     node.disk.lose_all()
     node.well()
+    stage.cluster.network.heal()
+    node.start()
+    return other.start
+
+
+@kind("log cut short while another node is behind", alone=True)
+def shortened(stage, node):
+    """As above, but the disk only loses the end of its newest segment."""
+    behind, other = stage.choose.sample(stage.others(node), 2)
+    isolate(stage, behind)
+    stage.wait(stage.choose.uniform(2, 4))
+    other.kill()
+    node.kill()
+    lost_writes.shorten_log(node.disk, stage.choose.uniform(0.3, 0.9))
+    stage.cluster.network.heal()
+    node.start()
+    return other.start
+
+
+@kind("volume rolled back while another node is behind", alone=True)
+def rolled_back(stage, node):
+    """The node that is behind remembers more of the volume than its snapshot has."""
+    behind, other = stage.choose.sample(stage.others(node), 2)
+    node.kill()
+    snapshot = lost_writes.Snapshot(node.disk)
+    node.start()
+    stage.cluster.wait_whole(WHOLE_WITHIN)
+    time.sleep(lost_writes.MEMORY_DELAY)
+    isolate(stage, behind)
+    stage.wait(stage.choose.uniform(2, 4))
+    other.kill()
+    node.kill()
+    snapshot.restore()
     stage.cluster.network.heal()
     node.start()
     return other.start

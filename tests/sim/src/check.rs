@@ -28,6 +28,8 @@ struct Inner {
     sent: BTreeSet<CommandId>,
     placement: Placement,
     archive: Vec<(GroupId, u64, Bytes)>,
+    /// Whether the history may fork, so that an index or a term may be used twice.
+    may_fork: bool,
 }
 
 fn hash_of(bytes: &[u8]) -> u64 {
@@ -39,6 +41,15 @@ fn hash_of(bytes: &[u8]) -> u64 {
 impl Checker {
     pub(crate) fn new(trace: Arc<Trace>) -> Checker {
         Checker { trace, inner: Arc::default() }
+    }
+
+    /// Leaves the comparison of the nodes to the end of the run.
+    pub(crate) fn allow_fork(&self) {
+        self.inner.lock().may_fork = true;
+    }
+
+    pub(crate) fn may_fork(&self) -> bool {
+        self.inner.lock().may_fork
     }
 
     /// A client is about to propose a command for the first time.
@@ -106,6 +117,8 @@ impl Checker {
     }
 
     fn wrong(&self, what: String) {
-        self.trace.violation(what);
+        if !self.may_fork() {
+            self.trace.violation(what);
+        }
     }
 }

@@ -9,7 +9,8 @@
 //! repairs them; `client` and `mailbox` generate load and track the expected contents; `moves` moves their mailboxes
 //! between partitions; `growth` adds partitions; `check` and `placement` hold the cluster-wide invariants; `trace`
 //! records the run; `reads` checks that reads are linearizable; `bucket` holds remote bodies; `promotion` starts a
-//! standby from a history, and `inherited` checks its mail; `service` checks that users are served during one fault.
+//! standby from a history, and `inherited` checks its mail; `service` checks that users are served during one fault;
+//! `forgetting` lets disks lose synced data.
 //!
 //! What is not simulated: threads (all blocking work is done in place), TLS, and the index's own files (the index in
 //! memory keeps fjall's promises, and has no bugs of fjall's).
@@ -23,6 +24,7 @@ mod corruption;
 mod deposed_leader;
 mod election_crash;
 mod faults;
+mod forgetting;
 mod growth;
 mod inherited;
 mod machine;
@@ -51,6 +53,7 @@ use quorumail_store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use crate::client::Client;
+pub use crate::forgetting::{FIRST_FORGETTING_SEED, LOSSES};
 use crate::inherited::Mail;
 use crate::promotion::Inheritance;
 pub use crate::service::{FIRST_SERVICE_SEED, SERVICE_FAULTS};
@@ -123,8 +126,11 @@ pub fn run(seed: u64, mutation: Option<Mutation>) -> Report {
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     let runtime = builder.build().expect("a runtime without I/O can be built");
     let (world, simulated) = runtime.block_on(async {
-        let world =
-            if seed < FIRST_SERVICE_SEED { random_faults(seed).await } else { lasting_fault(seed).await };
+        let world = match seed {
+            ..FIRST_SERVICE_SEED => random_faults(seed).await,
+            FIRST_SERVICE_SEED..FIRST_FORGETTING_SEED => lasting_fault(seed).await,
+            _ => forgetting::run(seed).await,
+        };
         let simulated = world.trace.elapsed();
         (world, simulated)
     });

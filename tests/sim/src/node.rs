@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
-use quorumail_consensus::{Config, Consensus, GroupId, NodeId, Topology, command_index, open_log_on, server};
-use quorumail_journal::{Journal, Options, SimDisk, Timing};
+use quorumail_consensus::{
+    Config, Consensus, GroupId, NodeId, Topology, command_index, open_log_on_with, server,
+};
+use quorumail_journal::{Journal, OnDamage, Options, SimDisk, Timing};
 use quorumail_replica::{LEVELS, Machine, Mender};
 use quorumail_store::{ACCOUNTS_LEVEL, JournalBodies, MemoryIndex, Store, StoreError};
 use tokio::sync::{Notify, mpsc};
@@ -60,6 +62,19 @@ impl Disks {
         Disks { disk: SimDisk::new(seed), index, life: 0, topology, level }
     }
 
+    /// A snapshot of the volume.
+    pub(crate) fn snapshot(&self) -> Disks {
+        let topology = Arc::new(Mutex::new(self.topology.lock().clone()));
+        let level = Arc::new(AtomicU32::new(self.level.load(Ordering::SeqCst)));
+        Disks {
+            disk: self.disk.snapshot(),
+            index: self.index.checkpointed_copy(),
+            life: self.life,
+            topology,
+            level,
+        }
+    }
+
     /// The power is gone: what was not synced is kept, lost or torn.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         self.disk = self.disk.crash();
@@ -105,7 +120,7 @@ pub(crate) async fn start(world: &Arc<World>, mut config: Config, disks: &mut Di
         salt_seed: Some(world.seed.wrapping_mul(31).wrapping_add(id << 32).wrapping_add(disks.life)),
         ..Options::new("")
     };
-    let opened = open_log_on(Arc::new(disks.disk.clone()), &options);
+    let opened = open_log_on_with(Arc::new(disks.disk.clone()), &options, OnDamage::Truncate);
     let (journal, pump, mut recovered) = opened.map_err(|error| format!("{error:?}"))?;
     let work = Arc::new(Notify::new());
     let wake = work.clone();

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorumail_consensus::{Config, GroupId, LogRetention, NodeId, Topology};
+use quorumail_consensus::{Config, GroupId, LogRetention, NodeId, Problem, ProblemKind, Topology};
 use quorumail_store::{ACCOUNTS_LEVEL, CommandId, Operation, Proposal, Timestamp};
 
 use crate::bucket::Bucket;
 use crate::check::Checker;
 use crate::compaction::Rate;
 use crate::corruption;
+use crate::forgetting::FIRST_FORGETTING_SEED;
 use crate::growth::Growth;
 use crate::membership;
 use crate::moves::Moves;
@@ -231,6 +232,17 @@ impl World {
         Arc::new(world)
     }
 
+    /// A cluster whose members, partitions and mailboxes stay as they are, for a disk that forgets.
+    pub(crate) fn for_forgetting(seed: u64, keeps_log: bool) -> Arc<World> {
+        let mut world = World::draw(seed, false, Arc::new(Trace::new()));
+        (world.shape.changes_members, world.moves.is_enabled) = (false, false);
+        world.growth = Growth::finished(0);
+        if keeps_log {
+            world.shape.retention = LogRetention { entries: 10_000, bytes: 64 << 20 };
+        }
+        Arc::new(world)
+    }
+
     /// A cluster with nodes of its own that continues this one. Its members and partitions do not change.
     pub(crate) fn standby(&self, inheritance: Inheritance) -> Arc<World> {
         let mut world = World::draw(!self.seed, true, self.trace.clone());
@@ -247,9 +259,13 @@ impl World {
 
     /// Encodes a command of format level 4, with an id that no client uses.
     pub(crate) fn command(&self, operation: Operation) -> Bytes {
+        self.command_with_body(operation, Bytes::new())
+    }
+
+    pub(crate) fn command_with_body(&self, operation: Operation, body: Bytes) -> Bytes {
         let id = CommandId((1 << 126) | u128::from(self.random.lock().any()));
         self.checker.sent(id);
-        let proposal = Proposal::new(id, self.clock(), operation, Bytes::new());
+        let proposal = Proposal::new(id, self.clock(), operation, body);
         proposal.encode_at(ACCOUNTS_LEVEL).expect("this level has every operation")
     }
 
@@ -707,11 +723,33 @@ impl World {
                     }
                 }
             }
-            if compared.elapsed() >= COMPARE_INTERVAL {
+            if self.seed < FIRST_FORGETTING_SEED {
+                self.check_no_false_alarm();
+            }
+            if compared.elapsed() >= COMPARE_INTERVAL && !self.checker.may_fork() {
                 compared = tokio::time::Instant::now();
                 for group in self.groups() {
                     self.compare(group);
                 }
+            }
+        }
+    }
+
+    /// Crashes, torn writes, deposed leaders and empty disks are neither a fork nor a loss of synced data.
+    fn check_no_false_alarm(&self) {
+        for node in self.running() {
+            let is_damaged =
+                self.places.lock().get(&node.id).is_some_and(|place| place.damaged || place.ever_rotten);
+            let is_false = |problem: &Problem| match problem.kind {
+                ProblemKind::LostWrites => !is_damaged,
+                kind => kind == ProblemKind::ForkedHistory,
+            };
+            if let Some(problem) = node.consensus.problems().into_iter().find(is_false) {
+                self.trace.violation(format!("node {} raises a false alarm: {}", node.id, problem.message));
+            }
+            if node.consensus.needs_renewal() {
+                self.trace
+                    .violation(format!("node {} wants new identifiers although nothing was lost", node.id));
             }
         }
     }

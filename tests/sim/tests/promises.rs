@@ -1,8 +1,10 @@
 //! What the simulation promises of itself: it repeats, it passes on the code as it is, and it finds faults.
 #![allow(clippy::print_stdout)]
 
-use quorumail_journal::mutation::{ReadMutation, switch_read};
-use quorumail_sim::{FIRST_SERVICE_SEED, Mutation, Reached, SERVICE_FAULTS, run};
+use quorumail_journal::mutation::{MemoryMutation, ReadMutation, switch_memory, switch_read};
+use quorumail_sim::{
+    FIRST_FORGETTING_SEED, FIRST_SERVICE_SEED, LOSSES, Mutation, Reached, SERVICE_FAULTS, run,
+};
 
 /// Seeds tried for every deliberate fault before it counts as not found.
 const SEEDS_A_MUTATION: u64 = 600;
@@ -56,6 +58,33 @@ fn every_ready_node_serves_every_partition_during_a_fault_of_one_node_or_link() 
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn a_disk_that_forgets_loses_no_mail_in_silence() {
+    let mut forks = 0;
+    for seed in (FIRST_FORGETTING_SEED..).take(4 * LOSSES as usize) {
+        let report = run(seed, None);
+        assert!(report.violations.is_empty(), "seed {seed}: {:#?}", report.violations);
+        forks += report.events_in_words.iter().filter(|event| event.contains("a fork is reported")).count();
+    }
+    assert!(forks > 0, "no history forked");
+}
+
+#[test]
+fn every_deliberate_fault_in_the_defence_against_forgetting_loses_mail() {
+    use MemoryMutation::{IgnoreForks, TrustOwnDisk};
+    for (mutations, wanted) in [
+        (&[TrustOwnDisk], "has forked although the loss could be seen"),
+        (&[IgnoreForks], "no fork is reported"),
+    ] {
+        switch_memory(mutations);
+        let finds = |seed: u64| run(seed, None).violations.iter().any(|violation| violation.contains(wanted));
+        assert!(
+            (FIRST_FORGETTING_SEED..).take(SEEDS_A_MUTATION as usize).any(finds),
+            "not found: {mutations:?}"
+        );
+    }
 }
 
 /// One deliberate fault; the number of seeds that it took.
