@@ -223,8 +223,11 @@ impl Node {
 
         let (Storage { groups, mounted, .. }, archiver) = (storage, maintenance.archiver);
         let (config, rest) = (Arc::clone(&shared.config), shared.rest.clone());
-        let may_serve =
+        let is_not_recovered =
+            shared.recovery.watch_fence(Arc::clone(&groups), mounted.clone(), rest.clone());
+        let is_not_promoted =
             startup::may_serve(config, Arc::clone(&groups), mounted, archiver.clone(), rest.clone());
+        let may_serve = Box::pin(async { is_not_promoted.await && is_not_recovered.await });
         let (recovery, internal_tls) = (Arc::clone(&shared.recovery), Arc::clone(&shared.internal_tls));
         let mail = Mail { shared, services, setup, limits, watchers, pages };
         let (mail_is_served, clients) = (Arc::new(AtomicBool::new(false)), CancellationToken::new());

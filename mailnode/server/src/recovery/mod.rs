@@ -4,6 +4,7 @@
 //! then rewrites its logs before Raft starts, and [`open`] runs the takeover afterwards. On an ordinary node, both
 //! return at once.
 
+mod fence;
 mod plan;
 mod preparation;
 mod repository;
@@ -165,6 +166,8 @@ pub(crate) fn open<'a>(
         let State { plan, stage, .. } = recovery.state();
         let watching = watch::run(Arc::clone(recovery), Arc::clone(groups));
         tokio::spawn(stop.clone().run_until_cancelled_owned(watching));
+        let calling = watch::call_silent_peers(Arc::clone(recovery), Arc::clone(groups));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(calling));
         let Some(plan) = plan.filter(|_| stage == Stage::TakingOver) else { return Ok(()) };
         tokio::select! {
             reason = groups.consensus.fatal() => anyhow::bail!(reason),

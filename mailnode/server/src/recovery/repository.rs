@@ -3,6 +3,7 @@
 use futures::{StreamExt as _, stream};
 use quorumail_backup::{Manifest, Repository, RepositoryError, follow::ArchiveTail};
 use quorumail_config::repository::Repositories;
+use quorumail_maintenance::mounted::Mounted;
 use quorumail_store::{Ancestry, GroupHistory};
 
 use super::{
@@ -17,15 +18,22 @@ const GROUPS_AT_ONCE: usize = 8;
 impl Recovery {
     /// The mounted repository; `None` if there is none, or it has not been created yet.
     pub(super) async fn repository(&self) -> Result<Option<Repository>, RepositoryError> {
+        if self.has_repository().await { open(&self.mounted).await } else { Ok(None) }
+    }
+
+    /// Whether one is mounted, or the file that would say so cannot be read.
+    pub(super) async fn has_repository(&self) -> bool {
         let file = self.config.file.clone();
         let given = tokio::task::spawn_blocking(move || Repositories::load(&file)).await;
-        if matches!(given, Ok(Ok(Repositories { backups: None, source: None, .. }))) {
-            return Ok(None);
-        }
-        match self.mounted.backups().await {
-            Err(RepositoryError::NoRepository { .. }) => Ok(None),
-            reader => Ok(Some(reader?.repository().clone())),
-        }
+        !matches!(given, Ok(Ok(Repositories { backups: None, source: None, .. })))
+    }
+}
+
+/// `None` if the repository has not been created yet.
+pub(super) async fn open(mounted: &Mounted) -> Result<Option<Repository>, RepositoryError> {
+    match mounted.backups().await {
+        Err(RepositoryError::NoRepository { .. }) => Ok(None),
+        reader => Ok(Some(reader?.repository().clone())),
     }
 }
 
@@ -38,6 +46,10 @@ pub(super) async fn improve(
     if repository.fence(uid).await?.is_some() {
         return Err(Refusal::Demoted);
     }
+    // An earlier recovery from another volume may still be running.
+    plan.abandoned.extend(repository.recovery_fence(uid).await?.map(|fence| fence.successor));
+    plan.abandoned.sort();
+    plan.abandoned.dedup();
     let tips = repository.tips(uid, None).await?;
     if let Some(unknown) = tips.iter().map(|(group, _)| *group).max().filter(|last| *last > plan.partitions) {
         return Err(Refusal::Outdated(unknown));

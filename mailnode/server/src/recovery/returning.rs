@@ -1,7 +1,7 @@
 //! Keeps volumes closed that a recovery may have replaced while they were away. ADR 66.
 //!
-//! Their UID differs from the recorded one. So does that of snapshots after a deliberate rollback, but then all nodes
-//! answer, and none of them has a later history.
+//! Their UID differs from the recorded one, or has a fence. So it is with snapshots after a deliberate rollback, but then
+//! all nodes answer, and none of them has a later history.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -11,8 +11,8 @@ use quorumail_backup::Cluster;
 use tokio::sync::watch;
 
 use super::{
-    Recovery,
-    survey::{self, Answer},
+    Recovery, State,
+    survey::{self, Answer, Survey},
 };
 use crate::http::Readiness;
 
@@ -51,18 +51,29 @@ impl Recovery {
             if let Err(error) = self.update(|state| state.other_uid = Some(uid.clone())) {
                 tracing::error!(%error, "failed to record the UID of another history");
             }
-            let rank = self.state().plan.map(|plan| plan.rank);
-            let mut answers = self.survey(groups).await.0;
-            answers.retain(|_, answer| match answer {
-                Answer::Report(report) => report.plan.as_ref().map(|plan| plan.rank) > rank,
-                Answer::OtherVersion => false,
-                Answer::Silent => true,
-            });
-            let Some(node) = answers.keys().next() else { break };
-            let reason = format!(
-                "this volume does not have the data of cluster {uid}, and mailnode {node} may have it. Start that \
-                 mailnode, with an empty volume if its own is lost; see docs/how-to/lost-volumes.md"
+            let (survey, is_fenced) = (self.survey(groups).await, self.state().fenced_by.is_some());
+            let unconfirmed = self.first_unconfirmed(&survey);
+            let is_void = survey.0.values().any(
+                |answer| matches!(answer, Answer::Report(report) if report.void_fence.as_ref() == Some(&uid)),
             );
+            if (is_void || unconfirmed.is_none())
+                && let Err(error) = self.update(State::dismiss_fence)
+            {
+                tracing::error!(%error, "failed to record that a fence is void");
+            }
+            let Some(node) = unconfirmed else { break };
+            let reason = if is_fenced {
+                format!(
+                    "`quorumail node recover` has continued the cluster as {uid} without this volume, and mailnode \
+                     {node} may have its data. Once that mailnode answers, run `quorumail node salvage`; see \
+                     docs/how-to/lost-volumes.md"
+                )
+            } else {
+                format!(
+                    "this volume does not have the data of cluster {uid}, and mailnode {node} may have it. Start that \
+                     mailnode, with an empty volume if its own is lost; see docs/how-to/lost-volumes.md"
+                )
+            };
             if ready.send_replace(Err(reason.clone())).err().as_ref() != Some(&reason) {
                 tracing::warn!(reason, "not serving mail");
             }
@@ -73,8 +84,23 @@ impl Recovery {
         }
     }
 
-    /// The recorded UID, unless it is this node's, or one that this node's history is known to replace.
+    /// The first node that is silent, or has a later history.
+    pub(super) fn first_unconfirmed(&self, survey: &Survey) -> Option<u64> {
+        let rank = self.state().plan.map(|plan| plan.rank);
+        let may_be_later = |answer: &Answer| match answer {
+            Answer::Report(report) => report.plan.as_ref().map(|plan| plan.rank) > rank,
+            Answer::OtherVersion => false,
+            Answer::Silent => true,
+        };
+        survey.0.iter().find(|(_, answer)| may_be_later(answer)).map(|(node, _)| *node)
+    }
+
+    /// The successor in a fence. Else the recorded UID, unless it is this node's, or one that this node's history is
+    /// known to replace.
     fn other_uid(&self, groups: &Groups) -> Option<String> {
+        if let Some(successor) = self.state().fenced_by {
+            return Some(successor);
+        }
         let recorded = RecordedUid::beside(&self.config.file).read().filter(|uid| !uid.is_empty())?;
         let is_abandoned = self.state().plan.is_some_and(|plan| plan.abandoned.contains(&recorded));
         (!is_abandoned && !self.known_uids(groups).contains(&recorded)).then_some(recorded)

@@ -19,7 +19,7 @@ use quorumail_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{
-    Recovery, lineage,
+    Recovery, fence, lineage,
     plan::{self, Places, Refusal},
     repository,
     state::{self, Plan, Source, Stage},
@@ -121,7 +121,7 @@ impl Recovery {
         Ok((plan, mounted))
     }
 
-    /// Everything before the last step has no effect, so the call may be cancelled and repeated.
+    /// Before the last step, it has at most closed the silent nodes, so the call may be cancelled and repeated.
     async fn start(&self, request: StartNodeRecoveryRequest) -> Result<(), Status> {
         let _turn = self.starting.lock().await;
         let (groups, node) = (self.running()?, self.config.node());
@@ -148,6 +148,9 @@ impl Recovery {
         if let Some(mounted) = mounted {
             let recorded = mounted.record_lineage(lineage(&plan), plan.generation - 1).await;
             plan.generation = recorded.map_err(|error| refused(Refusal::Repository(error)))?.generation;
+            // The fence spares the enlisted volumes.
+            self.enlist(plan.history)?;
+            fence::write(&mounted, &plan).await.map_err(|error| refused(Refusal::Repository(error)))?;
         }
         tracing::warn!(cluster = plan.successor(), gone = ?plan.silent, "starting a new history from the survivors");
         let recorded = self.update(|state| {

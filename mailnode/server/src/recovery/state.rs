@@ -1,6 +1,6 @@
 //! What a node keeps about the last recovery in its data directory, and what it does when it learns of a later one.
 
-use quorumail_backup::{BackupId, Cluster};
+use quorumail_backup::{BackupId, Cluster, RecoveryFence};
 use serde::{Deserialize, Serialize};
 
 pub(super) const FILE: &str = "recovery.json";
@@ -93,6 +93,12 @@ pub(super) struct State {
     /// The last recorded UID that was not this volume's at a start. The operator may overwrite the file afterwards.
     #[serde(default)]
     pub(super) other_uid: Option<String>,
+    /// The successor in a fence that keeps this volume closed.
+    #[serde(default)]
+    pub(super) fenced_by: Option<String>,
+    /// The successor in a fence that is void, because all nodes have answered and none was of that history.
+    #[serde(default)]
+    pub(super) void_fence: Option<String>,
     /// The groups whose history went on without this volume's last entries. Empty if a recovery has replaced it.
     #[serde(default)]
     pub(super) forked: Vec<u32>,
@@ -118,7 +124,20 @@ impl State {
         }
         (self.plan, self.stage) = (Some(plan.clone()), Stage::Preparing);
         (self.is_late, self.shortfalls) = (stage == Stage::Active, Vec::new());
-        self.other_uid = None;
+        (self.other_uid, self.fenced_by) = (None, None);
+    }
+
+    /// Whether the fence of this volume's UID applies to it.
+    pub(super) fn is_closed_by(&self, fence: &RecoveryFence) -> bool {
+        self.enlisted != Some(fence.founding)
+            && self.plan.as_ref().is_none_or(|own| own.rank < fence.rank)
+            && self.void_fence.as_ref() != Some(&fence.successor)
+    }
+
+    pub(super) fn dismiss_fence(&mut self) {
+        if self.fenced_by.is_some() {
+            self.void_fence = self.fenced_by.take();
+        }
     }
 }
 
@@ -141,6 +160,29 @@ mod tests {
             let mut state = State { plan: own, enlisted, ..State::default() };
             state.follow(&plan(7, 2), Stage::TakingOver, has_data);
             assert_eq!((state.stage, state.history()), expected, "{enlisted:?} {has_data}");
+        }
+    }
+
+    #[test]
+    fn a_fence_closes_only_volumes_that_the_recovery_has_left_behind() {
+        let fence = RecoveryFence::new("new".to_owned(), 7, (2, 5));
+        let after = |sequence| State {
+            plan: Some(Plan { rank: (sequence, 5), ..Plan::default() }),
+            ..State::default()
+        };
+        let void = |uid: &str| State { void_fence: Some(uid.to_owned()), ..State::default() };
+        let enlisted = |history| State { enlisted: Some(history), ..State::default() };
+        for (state, is_closed) in [
+            (State::default(), true),
+            (enlisted(6), true),
+            (after(1), true),
+            (void("earlier"), true),
+            (void("new"), false),
+            (enlisted(7), false),
+            (after(2), false),
+            (after(3), false),
+        ] {
+            assert_eq!(state.is_closed_by(&fence), is_closed, "{state:?}");
         }
     }
 }

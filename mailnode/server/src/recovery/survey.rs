@@ -26,6 +26,9 @@ pub(super) struct Report {
     pub(super) stage: Stage,
     /// `None` while Raft does not run, or is about to stop.
     pub(super) volume: Option<Volume>,
+    /// See [`State::void_fence`].
+    #[serde(default)]
+    pub(super) void_fence: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -85,7 +88,7 @@ fn volume(groups: &Groups, superseded_by: Option<String>) -> Result<Volume, Stor
 
 impl Recovery {
     pub(super) async fn report(&self) -> Report {
-        let State { plan, stage, .. } = self.state();
+        let State { plan, stage, void_fence, .. } = self.state();
         let volume = match self.groups.get().filter(|_| !self.restart.is_cancelled()).cloned() {
             Some(groups) => {
                 let superseded_by = self.superseded_by(&groups);
@@ -93,7 +96,7 @@ impl Recovery {
             }
             None => None,
         };
-        Report { cluster: self.config.cluster.clone(), plan, stage, volume }
+        Report { cluster: self.config.cluster.clone(), plan, stage, volume, void_fence }
     }
 
     /// Asks all nodes. A later history is followed as soon as one of them reports it.
@@ -103,7 +106,7 @@ impl Recovery {
         Survey(join_all(calls).await.into_iter().collect())
     }
 
-    async fn consult(&self, groups: &Groups, peer: &Peer) -> (u64, Answer) {
+    pub(super) async fn consult(&self, groups: &Groups, peer: &Peer) -> (u64, Answer) {
         if peer.id == self.config.node() {
             return (peer.id, Answer::Report(self.report().await));
         }

@@ -8,6 +8,7 @@ use std::{
 use quorumail_access::groups::Groups;
 use quorumail_consensus::{Problem, ProblemKind};
 use quorumail_polling::poll_pause;
+use tokio::task::JoinSet;
 
 use super::{Recovery, survey::Survey};
 
@@ -16,6 +17,25 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The replicas of a new group may not vote for a moment, like those that have lost their volumes.
 const LOSS_DELAY: Duration = Duration::from_secs(3);
+/// Between two calls of a silent peer.
+const CALL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Asks the peers that are silent on the peer port for their history, so that a node that was cut off learns of a
+/// recovery as soon as the network returns. Never returns.
+pub(super) async fn call_silent_peers(recovery: Arc<Recovery>, groups: Arc<Groups>) {
+    // Calls overlap, because one whose packets were dropped may hang until its timeout. That bounds their number.
+    let mut calls = JoinSet::new();
+    loop {
+        while calls.try_join_next().is_some() {}
+        let silent = groups.consensus.silent_peers();
+        let pause = if silent.is_empty() { BUSY_INTERVAL } else { CALL_INTERVAL };
+        for peer in silent {
+            let (recovery, groups) = (Arc::clone(&recovery), Arc::clone(&groups));
+            calls.spawn(async move { drop(recovery.consult(&groups, &peer).await) });
+        }
+        poll_pause(pause).await;
+    }
+}
 
 /// Never returns.
 pub(super) async fn run(recovery: Arc<Recovery>, groups: Arc<Groups>) {

@@ -5,6 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use quorumail_access::groups::now;
 use quorumail_proto::{
     admin::{
@@ -311,4 +315,124 @@ async fn a_second_recovery_from_another_old_volume_renews_uid_validity() {
     wait_for_uid(&cluster, 1, &second).await;
     assert_ne!(uid_validity(&cluster, 1).await, before);
     assert!(inbox(&cluster, 1).await.contains("on both volumes"));
+}
+
+fn signal(cluster: &Cluster, nodes: &[usize], signal: Signal) {
+    for node in nodes {
+        kill(Pid::from_raw(cluster.pid(*node).try_into().unwrap()), signal).unwrap();
+    }
+}
+
+async fn acknowledges(cluster: &Cluster, node: usize) -> bool {
+    let send = async {
+        let mut smtp = Smtp::connect(cluster.address(node, Port::SmtpMx)).await.ok()?;
+        smtp.send("a@elsewhere.test", &["alice@example.org"], "\r\non the old side\r\n").await.ok()
+    };
+    let reply = tokio::time::timeout(Duration::from_secs(5), send).await;
+    reply.ok().flatten().is_some_and(|reply| reply.starts_with("250"))
+}
+
+fn is_refused(cluster: &Cluster, node: usize) -> bool {
+    fs::read_to_string(cluster.data_dir(node).join("recovery.json"))
+        .is_ok_and(|text| text.contains("Replaced"))
+}
+
+/// Recovers from node 0 while the others are frozen. Then they run again, and node 0 is frozen instead.
+async fn split(cluster: &Cluster, without_repository: bool) {
+    signal(cluster, &[1, 2], Signal::SIGSTOP);
+    let mut client = NodeRecoveryClient::new(cluster.channel(0));
+    let mut uid = String::new();
+    // A run of the archive may change the plan.
+    until("the start of the recovery", async || {
+        let plan = client.plan_node_recovery(message!(PlanNodeRecoveryRequest { without_repository })).await;
+        let plan = Some(plan.unwrap().into_inner());
+        let request = message!(StartNodeRecoveryRequest { plan, gone: vec![1, 2], without_repository });
+        client.start_node_recovery(request).await.map(|reply| uid = reply.into_inner().cluster).is_ok()
+    })
+    .await;
+    wait_for_uid(cluster, 0, &uid).await;
+    deliver(cluster, 0, "on the new side").await;
+    signal(cluster, &[0], Signal::SIGSTOP);
+    signal(cluster, &[1, 2], Signal::SIGCONT);
+}
+
+async fn wait_fenced(cluster: &Cluster, nodes: &[usize]) {
+    for &node in nodes {
+        until("the fence", async || {
+            let readiness = cluster.get(node, "/readyz").await;
+            readiness.is_some_and(|(code, text)| code != 200 && text.contains("quorumail node salvage"))
+        })
+        .await;
+        assert!(!acknowledges(cluster, node).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_majority_that_still_runs_is_closed_through_the_repository() {
+    let (cluster, _) = archiving(3).await;
+
+    split(&cluster, false).await;
+
+    wait_fenced(&cluster, &[1, 2]).await;
+    signal(&cluster, &[0], Signal::SIGCONT);
+    until("the refusal", async || is_refused(&cluster, 1) && is_refused(&cluster, 2)).await;
+    deliver(&cluster, 0, "the survivor is spared").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_fence_old_nodes_stop_within_two_seconds_of_reaching_a_recovered_one() {
+    let (cluster, _) = archiving(3).await;
+    split(&cluster, true).await;
+    until("service on the old side", async || acknowledges(&cluster, 1).await).await;
+    // Longer than a call waits for its answer, so that only later calls can find the recovered node.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    until("service on the old side", async || acknowledges(&cluster, 1).await).await;
+
+    signal(&cluster, &[0], Signal::SIGCONT);
+    until("the return of node 0", async || cluster.get(0, "/readyz").await.is_some()).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+
+    assert!(is_refused(&cluster, 1) && is_refused(&cluster, 2));
+    assert!(!acknowledges(&cluster, 1).await && !acknowledges(&cluster, 2).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_recovery_continues_from_a_fenced_volume_and_fences_the_first() {
+    let (cluster, _) = archiving(3).await;
+    let before = uid_validity(&cluster, 1).await;
+    split(&cluster, false).await;
+    wait_fenced(&cluster, &[1, 2]).await;
+    cluster.kill(2);
+
+    let planned = plan_once_started(&cluster, 1).await;
+    let second = start(&cluster, 1, &planned, &[0, 2]).await.unwrap();
+
+    wait_for_uid(&cluster, 1, &second).await;
+    assert_ne!(uid_validity(&cluster, 1).await, before);
+    assert!(inbox(&cluster, 1).await.contains("backed up"));
+    cluster.kill(1);
+    signal(&cluster, &[0], Signal::SIGCONT);
+    wait_fenced(&cluster, &[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fence_is_void_once_all_nodes_answer_without_the_recovered_volume() {
+    let (cluster, _) = archiving(3).await;
+    (1..3).for_each(|node| cluster.kill(node));
+    let planned = plan(&cluster, 0).await.unwrap();
+    let uid = start(&cluster, 0, &planned, &[1, 2]).await.unwrap();
+    wait_for_uid(&cluster, 0, &uid).await;
+    cluster.kill(0);
+    (1..3).for_each(|node| cluster.spawn(node));
+    wait_fenced(&cluster, &[1, 2]).await;
+
+    replace_volume(&cluster, 0);
+
+    for node in 0..3 {
+        cluster.wait_ready(node).await;
+    }
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.spawn(1);
+    until("service without node 0", async || acknowledges(&cluster, 1).await).await;
 }

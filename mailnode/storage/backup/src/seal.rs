@@ -50,6 +50,7 @@ pub(crate) enum Kind {
     Proof = 15,
     Checkpoint = 16,
     Incomplete = 17,
+    RecoveryFence = 18,
 }
 
 impl Kind {

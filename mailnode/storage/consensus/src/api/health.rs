@@ -36,6 +36,12 @@ impl Consensus {
         self.0.core.problems.all()
     }
 
+    /// The other nodes from which no pulse has come for two leases: they are down, cut off, or of another history.
+    pub fn silent_peers(&self) -> Vec<crate::Peer> {
+        let (links, timeout) = (self.0.core.links.all(), 2 * self.0.core.config.lease());
+        links.iter().filter(|link| !link.pulse.is_fresh(timeout)).map(|link| link.peer.clone()).collect()
+    }
+
     /// Replaces the problems of a kind that the server detects. While there is a [`ProblemKind::FullDisk`] or a
     /// [`ProblemKind::DamagedIndex`], the node is [unfit](Consensus::unfit) if others are healthy.
     pub fn set_problems(&self, kind: ProblemKind, problems: Vec<Problem>) {
