@@ -92,3 +92,18 @@ def test_a_stopped_partition_can_be_skipped_while_it_holds_up_the_recovery(tmp_p
             assert recovery.result().returncode == 0, recovery.result()
 
         mail.wait_for(lambda: set(mail.tokens(mail.login(dev.node(0)["imaps"], ALICE, PASSWORD))) == {"before"})
+
+
+@pytest.mark.long
+def test_a_verification_does_not_call_a_single_copy_equal(tmp_path):
+    with Dev(tmp_path, {"people.yaml": people(["alice"])}, nodes=3, restart=False) as dev:
+        mail.wait_for(lambda: dev.status()["formatLevel"] >= 5, what="the format level")
+        assert quorumail(dev, "verify").returncode == 0
+        dev.kill(1)
+        dev.kill(2)
+        done = quorumail(dev, "node", "recover", "--yes", "--gone", "1,2")
+        assert done.returncode == 0, done
+
+        verified = quorumail(dev, "verify")
+
+        assert verified.returncode == 1 and "only 1 of 3 replicas exist" in verified.stdout, verified

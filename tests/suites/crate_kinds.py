@@ -9,6 +9,10 @@ KINDS: tuple[Kind, ...] = get_args(Kind)
 LONG = [
     "bad_index::a_damaged_index_is_mended",
     "corruption::a_reader_that_meets_rot",
+    "corruption::the_scrub_repairs_a_segment",
+    "node_recovery::a_fence_is_void",
+    "node_recovery::a_second_recovery_continues_from_a_fenced",
+    "node_recovery::without_a_fence",
     "rebuild::of_two_damaged_nodes",
     "huge_and_deeply_nested_mail",
     "a_network_that_fails_slows_and_cuts",

@@ -9,9 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorumail_store::{BodyCheck, BodyId, Capture, Change, StateDigest, Store, StoreError};
+use quorumail_store::{BodyCheck, BodyId, Capture, Change, PresenceCheck, StateDigest, Store, StoreError};
 use tokio::sync::broadcast::Receiver;
 use tokio_util::sync::CancellationToken;
+
+use crate::missing_bodies;
 
 /// The time that is worked at once while mail changes.
 const STRETCH: Duration = Duration::from_millis(1);
@@ -38,6 +40,16 @@ pub struct ReplicaReport {
     pub has_unread_bodies: bool,
     /// How long it took; zero if it found no body.
     pub read_time: Duration,
+}
+
+impl ReplicaReport {
+    fn add(&mut self, id: BodyId, result: BodyCheck) {
+        match result {
+            BodyCheck::Repaired => self.repaired += 1,
+            BodyCheck::Bad if self.bad.len() < MAX_BAD_BODIES => drop(self.bad.insert(id)),
+            _ => {}
+        }
+    }
 }
 
 struct Pace {
@@ -100,12 +112,9 @@ impl BodyScan {
                     report.has_unread_bodies = true;
                     return Ok(true);
                 }
-                match store.check_body(group, id)? {
-                    BodyCheck::Repaired => report.repaired += 1,
-                    BodyCheck::Bad if report.bad.len() < MAX_BAD_BODIES => drop(report.bad.insert(id)),
-                    _ => {}
-                }
-                is_intact &= hash.is_some() && report.bad.is_empty();
+                let result = store.check_body(group, id)?;
+                report.add(id, result);
+                is_intact &= hash.is_some() && result != BodyCheck::Bad;
                 if is_intact {
                     self.intact_below.store(id.0 + 1, Relaxed);
                 }
@@ -119,8 +128,8 @@ impl BodyScan {
     }
 }
 
-/// Digests a captured state and, with `reads_bodies`, compares the group's local bodies with their hashes. The work ends
-/// when the future is dropped.
+/// Digests a captured state, and checks that the segments of the group's local bodies exist. With `reads_bodies`, it
+/// also compares the bodies with their hashes. The work ends when the future is dropped.
 pub async fn examine(
     store: &Store,
     group: u32,
@@ -146,6 +155,10 @@ pub async fn examine_with(
         let Some(digest) = capture.digest(&mut || pace.step())? else { return Ok(None) };
         drop(capture);
         let mut report = ReplicaReport { digest, ..Default::default() };
+        let (add, mut check) = (|id, result| report.add(id, result), PresenceCheck::default());
+        if !missing_bodies::check_group(&store, group, &mut check, add, || pace.step())? {
+            return Ok(None);
+        }
         let is_wanted = match scan {
             Some(scan) => {
                 // A full verification also makes the next backup read all records. ADR 72.

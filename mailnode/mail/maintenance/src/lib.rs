@@ -19,6 +19,7 @@ pub mod janitor;
 mod keep_periods;
 pub mod mail_load;
 pub mod metrics;
+pub mod missing_bodies;
 pub mod mounted;
 pub mod mover;
 mod notice;

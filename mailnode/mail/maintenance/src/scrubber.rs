@@ -21,10 +21,11 @@ use quorumail_consensus::Consensus;
 use quorumail_journal::{Journal, Position};
 use quorumail_polling::poll_pause;
 use quorumail_replica::{Looked, Rot, leave_behind, look};
-use quorumail_store::{Findings, JournalBodies, Repair as _, Store};
+use quorumail_store::{Findings, JournalBodies, PresenceCheck, Repair as _, Store};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    missing_bodies,
     pacer::Pacer,
     repairer::Repairer,
     scrub_progress::{Cursor, ScrubProgress, unix_seconds},
@@ -38,6 +39,8 @@ const RETRY: Duration = Duration::from_secs(30);
 const YIELD: u64 = 4;
 /// Rotten records that are remembered, so that each is counted and told once.
 const REMEMBERED: usize = 65_536;
+/// What a page of a body table, or a suspect body, counts towards the rate.
+const PRESENCE_STEP_BYTES: u64 = 64 << 10;
 /// Name of the file that tells how far a pass has come.
 const FILE: &str = "scrub.yaml";
 
@@ -58,6 +61,8 @@ pub struct Totals {
     pub not_retired: AtomicU64,
     /// Segments that the logs have yet to leave behind.
     pub open: AtomicU64,
+    /// Segments that could not be opened, or whose records could not all be listed.
+    pub(crate) unreadable: AtomicU64,
     /// When the last full pass ended, in Unix seconds; zero: none has.
     finished: AtomicU64,
     /// The sealed segments when the pass began or was resumed; zero while none is under way.
@@ -162,24 +167,30 @@ impl Scrubbing {
                 return;
             };
             (progress, seen) = (progress_, seen_);
-            if let Some(segment) = rotten {
-                rotten_log.insert(segment);
-                scrub.retire(&mut rotten_log).await;
+            match rotten {
+                Ok(None) => {}
+                Ok(Some(segment)) => {
+                    rotten_log.insert(segment);
+                    scrub.retire(&mut rotten_log).await;
+                }
+                Err(reason) => {
+                    tracing::error!(reason, "failed to scrub a segment; will retry");
+                    stop.run_until_cancelled(poll_pause(RETRY)).await;
+                }
             }
         }
     }
 
-    /// Reads one segment, or ends the pass. Answers the segment when the logs must leave it behind.
+    /// Reads one segment, or ends the pass. Answers the segment when the logs must leave it behind. After an error
+    /// the pass stays where it is.
     fn step(
         &self,
         progress: &mut Progress,
         seen: &mut HashSet<Position>,
         rate: u64,
         stop: &CancellationToken,
-    ) -> Option<u64> {
-        if progress.next == 0 {
-            progress.begun = unix_seconds();
-        }
+    ) -> Result<Option<u64>, String> {
+        let now = unix_seconds();
         if progress.next == 0 || self.totals.segments.load(Relaxed) == 0 {
             self.count_segments(progress.next);
         }
@@ -189,8 +200,15 @@ impl Scrubbing {
             let is_busy = self.journal.pending_bytes() > 0;
             pacer.pace(bytes, if is_busy { rate / YIELD } else { rate }, stop)
         };
-        let rotten = match look(&self.store, &self.bodies, progress.next, &mut next) {
-            Ok(Looked::End) => {
+        let looked = look(&self.store, &self.bodies, progress.next, &mut next)?;
+        if looked == Looked::End && !self.check_presence(rate, stop)? {
+            return Ok(None);
+        }
+        if progress.next == 0 {
+            progress.begun = now;
+        }
+        let rotten = match looked {
+            Looked::End => {
                 progress.next = 0;
                 progress.finished = unix_seconds();
                 self.totals.finished.store(progress.finished, Relaxed);
@@ -201,23 +219,28 @@ impl Scrubbing {
                 );
                 None
             }
-            Ok(Looked::Segment(segment, rot)) => {
+            Looked::Segment(segment, rot) => {
                 let rotten = rot.and_then(|rot| self.repair_segment(segment, rot, seen, stop));
                 if stop.is_cancelled() {
-                    return None;
+                    return Ok(None);
                 }
                 progress.next = segment + 1;
                 self.totals.read_segments.fetch_add(1, Relaxed);
                 rotten
             }
-            Err(reason) => {
-                tracing::warn!(reason, "failed to list the journal segments; restarting the scrub");
-                progress.next = 0;
-                None
-            }
         };
         progress.save(&self.dir);
-        rotten
+        Ok(rotten)
+    }
+
+    /// Finds the bodies that no segment lists, and has them repaired. Returns `false` if the node stops meanwhile.
+    fn check_presence(&self, rate: u64, stop: &CancellationToken) -> Result<bool, String> {
+        let mut pacer = Pacer::start();
+        let step = || pacer.pace(PRESENCE_STEP_BYTES, rate, stop).is_continue();
+        let counts = missing_bodies::search(&self.store, PresenceCheck::default(), step);
+        let Some(counts) = counts.map_err(|error| error.to_string())? else { return Ok(false) };
+        self.totals.bodies.fetch_add(counts.repaired, Relaxed);
+        Ok(true)
     }
 
     /// Counts the sealed segments, and those before `next` as read.
@@ -257,6 +280,8 @@ impl Scrubbing {
         };
         let bodies = new(&mut findings.bodies.iter().map(|lost| lost.place.record));
         let (log, dead) = (new(&mut findings.log.iter().copied()), new(&mut findings.dead.iter().copied()));
+        let unreadable = new(&mut lost_from.into_iter().map(|offset| Position { segment, offset, len: 0 }));
+        self.totals.unreadable.fetch_add(unreadable, Relaxed);
         self.totals.bodies.fetch_add(bodies, Relaxed);
         self.totals.log.fetch_add(log, Relaxed);
         self.totals.dead.fetch_add(dead, Relaxed);

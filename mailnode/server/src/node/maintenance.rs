@@ -9,7 +9,7 @@ use quorumail_maintenance::{
     compactor::Compaction,
     history, index_scrubber, indexer,
     mail_load::MailLoad,
-    mover, read_failures,
+    missing_bodies, mover, read_failures,
     repairer::Repairer,
     scrubber::{self, Scrubbing},
 };
@@ -76,6 +76,9 @@ impl Maintenance {
         tokio::spawn(mover::run(Arc::clone(groups), Arc::clone(disk), metrics.moves.clone(), rest.clone()));
         tokio::spawn(history::run(Arc::clone(groups), rest.clone()));
         tokio::spawn(repairs.run(rest.clone()));
+        let (dir, lost_from) = (config.data_dir.clone(), None);
+        let search = missing_bodies::run(store.clone(), journal.clone(), dir, lost_from, rest.clone());
+        tokio::spawn(rest.clone().run_until_cancelled_owned(search));
         tokio::spawn(scrubbing.run_at(sizer.rate(|sizing| sizing.scrub_rate), rest.clone()));
         let scrub_rate = sizer.rate(|sizing| sizing.scrub_rate);
         let (dir, totals) = (config.data_dir.clone(), Arc::clone(&maintenance.scrub));

@@ -24,6 +24,12 @@ pub(super) struct LocalBodies {
 }
 
 impl LocalBodies {
+    /// Adds bodies whose segment is missing, short or unreadable to the next [`Self::check`].
+    pub(super) fn suspect(&mut self, bodies: BTreeSet<BodyId>) {
+        let room = MAX_CORRUPT.saturating_sub(self.corrupt.len());
+        self.corrupt.extend(bodies.into_iter().take(room));
+    }
+
     /// Reads the next slice. Returns the owners of the bodies that stay corrupt, if there are any.
     pub(super) async fn check(
         &mut self,

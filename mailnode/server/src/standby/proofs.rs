@@ -52,6 +52,7 @@ impl Proofs {
             let mut report =
                 digests::examine(&self.store, group, capture, false).await.map_err(std::io::Error::other)?;
             let bodies = self.bodies.entry(group).or_default();
+            bodies.suspect(std::mem::take(&mut report.bad));
             if let Some(owners) = bodies.check(&self.store, group, (repository, &cut.base)).await? {
                 report.digest.add_corrupt_bodies(owners);
             }

@@ -209,3 +209,41 @@ async fn rot_in_a_sealed_segment_is_found_and_repaired_and_the_log_leaves_it_beh
     send(&cluster, &text(7)).await;
     assert_readable(&cluster, 1, 7).await;
 }
+
+/// The kept segments of a node, where repairs and compaction put bodies.
+fn kept_segments(cluster: &Cluster, node: usize) -> Vec<std::path::PathBuf> {
+    let files =
+        fs::read_dir(cluster.data_dir(node).join("journal")).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "kept")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scrub_repairs_a_segment_that_is_removed_or_cannot_be_opened() {
+    let cluster = Cluster::start_with(3, 1, "scrub: {bytesPerSecond: 100000000, every: 1s}").await;
+    cluster.accounts(0, &["alice"]).await;
+    send(&cluster, &text(1)).await;
+    for node in 0..3 {
+        assert_readable(&cluster, node, 1).await;
+    }
+    assert_eq!(rot(&cluster, 1, 1), 1);
+    assert_readable(&cluster, 1, 1).await;
+    until(&cluster, 1, "quorumail_repairs_total{kind=\"log\"} 1").await;
+
+    for is_removed in [true, false] {
+        // A start seals the segment with the repaired copy, and the read keeps it open.
+        cluster.terminate(1).await;
+        cluster.spawn(1);
+        cluster.wait_ready(1).await;
+        assert_readable(&cluster, 1, 1).await;
+        for path in kept_segments(&cluster, 1) {
+            fs::remove_file(&path).unwrap();
+            if !is_removed {
+                std::os::unix::fs::symlink(&path, &path).unwrap();
+            }
+        }
+
+        until(&cluster, 1, "quorumail_repairs_total{kind=\"body\"} 1").await;
+        until(&cluster, 1, "quorumail_scrub_unreadable_segments_total 1").await;
+    }
+    assert_readable(&cluster, 1, 1).await;
+}

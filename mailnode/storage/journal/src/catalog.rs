@@ -239,6 +239,12 @@ impl Catalog {
         state.next_kept - 1
     }
 
+    /// Ensures that later kept segments get higher numbers than this one.
+    pub(crate) fn reserve_kept(&self, number: u64) {
+        let mut state = self.state.lock();
+        state.next_kept = state.next_kept.max(number.saturating_add(1));
+    }
+
     /// The oldest segment within the last `bytes` of the log, or the newest segment if even that one is longer.
     pub(crate) fn last_of_log(&self, bytes: u64) -> u64 {
         let state = self.state.lock();

@@ -128,6 +128,15 @@ pub(crate) fn write(disk: &dyn Disk, segment: &SegmentHeader, end: u64, entries:
 
 /// The number of records, from the header alone; `None` if there is no valid index for this segment.
 pub(crate) fn count(disk: &dyn Disk, segment: &SegmentHeader) -> io::Result<Option<u64>> {
+    Ok(read_header(disk, segment)?.map(|header| u64_at(&header, 40)))
+}
+
+/// Like [`count`], for the offset at which the segment's records end.
+pub(crate) fn end(disk: &dyn Disk, segment: &SegmentHeader) -> io::Result<Option<u64>> {
+    Ok(read_header(disk, segment)?.map(|header| u64_at(&header, 32)))
+}
+
+fn read_header(disk: &dyn Disk, segment: &SegmentHeader) -> io::Result<Option<[u8; HEADER]>> {
     let file = match disk.open(&segment::index_name(segment.number)) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -135,7 +144,7 @@ pub(crate) fn count(disk: &dyn Disk, segment: &SegmentHeader) -> io::Result<Opti
     };
     let mut header = [0; HEADER];
     match file.read_at(&mut header, 0) {
-        Ok(()) => Ok(header_fits(&header, segment).then(|| u64_at(&header, 40))),
+        Ok(()) => Ok(header_fits(&header, segment).then_some(header)),
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
         Err(error) => Err(error),
     }

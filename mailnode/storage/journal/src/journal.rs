@@ -475,11 +475,41 @@ impl Journal {
         if !known.sealed || !below {
             return Err(RecycleError::Needed(name()));
         }
+        // A file that is gone or damaged must not be pooled, and only one of the full length is.
+        let readable = verify::extent(&*self.shared.catalog.disk, segment).map_or(0, |(len, _)| len);
+        if readable != known.bytes {
+            self.shared.catalog.sealed(segment, readable, 0);
+        }
         self.shared.reader.forget(segment);
         let retired = self.shared.catalog.retire(segment);
         // A reader may have opened it again in between.
         self.shared.reader.forget(segment);
-        retired.map_err(|source| RecycleError::Io { segment: name(), source })
+        match retired {
+            Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
+                Err(RecycleError::Io { segment: name(), source })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The length of a segment's file when it was created, sealed or found; `None` if there is no such segment. No I/O.
+    pub fn listed_bytes(&self, segment: u64) -> Option<u64> {
+        self.shared.catalog.state.lock().segments.get(&segment).map(|known| known.bytes)
+    }
+
+    /// Opens a segment anew, and returns the offset up to which it may have records. Blocking I/O.
+    ///
+    /// # Errors
+    /// When the file is gone or cannot be read, or its header is damaged. Reads of its records then fail as well.
+    pub fn readable_bytes(&self, segment: u64) -> Result<u64, ReadError> {
+        // A file that is still open would hide its removal until the next start.
+        let extent = verify::extent(&*self.shared.catalog.disk, segment);
+        extent.map(|(_, end)| end).inspect_err(|_| self.shared.reader.forget(segment))
+    }
+
+    /// Ensures that new kept segments get higher numbers than this one, whose file may have been lost.
+    pub fn reserve_kept(&self, segment: u64) {
+        self.shared.catalog.reserve_kept(segment);
     }
 
     /// Declares that no log needs a record below this segment. Such records are no longer visited when the journal is
@@ -521,6 +551,10 @@ impl Journal {
             return Err(not_found());
         }
         let scanned = verify::scan(&*self.shared.catalog.disk, segment, pace);
+        if !scanned.as_ref().is_ok_and(|report| report.lost_from.is_none()) {
+            // As in `readable_bytes`.
+            self.shared.reader.forget(segment);
+        }
         if self.is_sealed(segment) { scanned } else { Err(not_found()) }
     }
 

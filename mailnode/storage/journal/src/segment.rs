@@ -97,9 +97,9 @@ impl Salts {
     }
 }
 
-struct OpenSegment {
-    file: Box<dyn DiskFile>,
-    header: SegmentHeader,
+pub(crate) struct OpenSegment {
+    pub(crate) file: Box<dyn DiskFile>,
+    pub(crate) header: SegmentHeader,
 }
 
 /// The sizes of the caches that serve reads.
@@ -207,7 +207,7 @@ impl Reader {
             return Ok(segment);
         }
         drop(open);
-        let segment = Arc::new(self.open(position)?);
+        let segment = Arc::new(open_segment(&*self.disk, position)?);
         let mut open = self.open.lock();
         while open.len() >= self.max_open.load(Relaxed) {
             open.pop_front();
@@ -215,19 +215,20 @@ impl Reader {
         open.push_back(Arc::clone(&segment));
         Ok(segment)
     }
+}
 
-    fn open(&self, position: Position) -> Result<OpenSegment, ReadError> {
-        let name = name(position.segment);
-        let file = self.disk.open(&name).map_err(|source| match source.kind() {
-            io::ErrorKind::NotFound => not_found(position),
-            _ => ReadError::Io { segment: name.clone(), source },
-        })?;
-        let mut header = [0; SEGMENT_HEADER];
-        read_exact(&*file, &mut header, Position { offset: 0, ..position })?;
-        match SegmentHeader::decode(&header) {
-            Ok(header) if header.number == position.segment => Ok(OpenSegment { file, header }),
-            _ => Err(ReadError::Damaged { segment: name, offset: 0 }),
-        }
+/// Opens the segment of a position, and checks its header.
+pub(crate) fn open_segment(disk: &dyn Disk, position: Position) -> Result<OpenSegment, ReadError> {
+    let name = name(position.segment);
+    let file = disk.open(&name).map_err(|source| match source.kind() {
+        io::ErrorKind::NotFound => not_found(position),
+        _ => ReadError::Io { segment: name.clone(), source },
+    })?;
+    let mut header = [0; SEGMENT_HEADER];
+    read_exact(&*file, &mut header, Position { offset: 0, ..position })?;
+    match SegmentHeader::decode(&header) {
+        Ok(header) if header.number == position.segment => Ok(OpenSegment { file, header }),
+        _ => Err(ReadError::Damaged { segment: name, offset: 0 }),
     }
 }
 

@@ -6,7 +6,7 @@ use crate::{
     OpenError, Position, ReadError, RecordInfo,
     disk::{Disk, DiskFile},
     format::{Kind, RECORD_HEADER, RecordHeader, SEGMENT_HEADER, SegmentHeader},
-    index::Index,
+    index::{self, Index},
     mutation::{self, Mutation},
     recovery, segment,
 };
@@ -34,6 +34,15 @@ pub(crate) fn index_of(disk: &dyn Disk, number: u64) -> Result<Index, ReadError>
         OpenError::Damaged { segment, offset, .. } => ReadError::Damaged { segment, offset },
         _ => ReadError::Damaged { segment: segment::name(number), offset: 0 },
     })
+}
+
+/// Opens a segment anew, checks its header, and returns the length of its file and the offset up to which it may have
+/// records. The file is preallocated, so only a side index shows that the records end earlier.
+pub(crate) fn extent(disk: &dyn Disk, number: u64) -> Result<(u64, u64), ReadError> {
+    let open = segment::open_segment(disk, Position { segment: number, offset: 0, len: 0 })?;
+    let len = open.file.len().map_err(|source| ReadError::Io { segment: segment::name(number), source })?;
+    let end = index::end(disk, &open.header).ok().flatten();
+    Ok((len, end.map_or(len, |end| end.min(len))))
 }
 
 /// Reads a segment and compares it with its side index.

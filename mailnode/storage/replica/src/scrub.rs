@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use quorumail_store::{Findings, JournalBodies, Store};
+use quorumail_store::{Findings, JournalBodies, Scrubbed, Store};
 
 /// What has rotted in a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub enum Looked {
 /// break off. Blocking I/O.
 ///
 /// # Errors
-/// In words, when the segments of the journal cannot be told.
+/// When the segments cannot be listed, or the index cannot say who needs a corrupt record. The step must be repeated.
 pub fn look(
     store: &Store,
     bodies: &JournalBodies,
@@ -41,19 +41,17 @@ pub fn look(
             return Ok(Looked::Segment(segment, None));
         }
         Ok(found) => found,
-        Err(reason) => {
-            // As a rule it was given back meanwhile.
-            tracing::info!(segment, reason, "a segment was not scrubbed");
+        // It was recycled meanwhile.
+        Err(_) if bodies.next_sealed(segment)?.is_none_or(|(next, _)| next != segment) => {
             return Ok(Looked::Segment(segment, None));
         }
-    };
-    let lost_from = found.lost_from;
-    let rot = match store.judge(segment, &found, is_log) {
-        Ok(findings) => Some(Rot { findings, lost_from, is_log }),
-        Err(error) => {
-            tracing::error!(segment, %error, "cannot determine which groups need the corrupt records of a segment");
-            None
+        Err(reason) => {
+            tracing::error!(segment, reason, "a segment or its side index cannot be opened");
+            Scrubbed { lost_from: Some(0), ..Scrubbed::default() }
         }
     };
-    Ok(Looked::Segment(segment, rot))
+    let findings = store.judge(segment, &found, is_log).map_err(|error| {
+        format!("cannot determine which groups need the corrupt records of segment {segment}: {error}")
+    })?;
+    Ok(Looked::Segment(segment, Some(Rot { findings, lost_from: found.lost_from, is_log })))
 }

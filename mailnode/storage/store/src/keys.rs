@@ -22,6 +22,8 @@ pub(crate) const ROOT_SEGMENT_PAGE: u8 = 5;
 pub(crate) const ROOT_RECEIVED: u8 = 9;
 /// First tag of keys in [`ROOT`] that hold, by group, a space and the id below which all its bodies have a hash.
 pub(crate) const ROOT_HASHED: u8 = 10;
+/// Key in [`ROOT`] of the highest kept segment that a table has referred to (`presence.rs`).
+pub(crate) const ROOT_LAST_KEPT: u8 = 11;
 
 pub(crate) const POSITION: u8 = 1;
 /// Slot of the ring of remembered commands: index, id and, from level 3 on, the mailbox if the command has one.

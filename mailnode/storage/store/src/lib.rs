@@ -36,6 +36,7 @@ pub use body_store::compaction::{
     BodyRecord, Compacted, CompactionPolicy, Compactor, Segment, Segments, Space, WRITE_BUDGET,
 };
 pub use body_store::live::RECORD_OVERHEAD;
+pub use body_store::presence::PresenceCheck;
 pub use body_store::repair::{LostBody, Repair};
 pub use body_store::scrub::{Findings, Scrubbed};
 pub use cold_storage::base::Base;

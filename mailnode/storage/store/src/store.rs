@@ -119,6 +119,7 @@ pub(crate) struct Inner {
     pub(crate) live: LiveBytes,
     pub(crate) readers: Readers,
     pub(crate) pins: Pins,
+    pub(crate) presence: crate::body_store::presence::Presence,
     pub(crate) received: crate::body_store::received::ReceivedBodies,
     pub(crate) remote: crate::cold_storage::remote::RemoteState,
     pub(crate) search: crate::search::SearchState,
@@ -178,6 +179,7 @@ impl Store {
             live: LiveBytes::default(),
             readers: Readers::default(),
             pins: Pins::default(),
+            presence: Default::default(),
             received: Default::default(),
             remote: Default::default(),
             search: Default::default(),
@@ -193,6 +195,7 @@ impl Store {
         let store = Self(inner, None);
         store.check_format()?;
         store.load_groups()?;
+        store.load_last_kept()?;
         store.load_received()?;
         Ok(store)
     }

@@ -68,6 +68,11 @@ pub fn sample_corruption(text: &mut Exposition, scrub: &scrubber::Totals, repair
         .labelled("kind", "body", scrub.bodies.load(Relaxed))
         .labelled("kind", "log", scrub.log.load(Relaxed))
         .labelled("kind", "dead", scrub.dead.load(Relaxed));
+    text.counter(
+        "scrub_unreadable_segments_total",
+        "Segments that the scrubber could not open or read to their end.",
+    )
+    .value(scrub.unreadable.load(Relaxed));
     let (repaired, failed, refused) = repairer.counts();
     text.counter("repairs_total", "Corrupt message bodies and log segments repaired.")
         .labelled("kind", "body", repaired)

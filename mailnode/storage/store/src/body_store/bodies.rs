@@ -1,7 +1,7 @@
 //! The locations of message bodies. The index holds references; the bytes stay in the node's journal.
 
 use bytes::Bytes;
-use quorumail_journal::{Class, Journal, Position, Record, RecordInfo, StreamId};
+use quorumail_journal::{Class, Journal, Position, Record, RecordInfo, RecycleError, StreamId};
 
 use crate::{BodyId, BodyRecord, Segment, Segments};
 
@@ -64,6 +64,20 @@ pub trait Bodies: Send + Sync {
     /// Keeps bodies of a group that arrived in a snapshot, and not in the log; they are durable on return. References
     /// are in the order of the bodies.
     fn keep(&self, group: u32, bodies: Vec<(BodyId, Bytes)>) -> Result<Vec<BodyRef>, String>;
+
+    /// The length of a segment according to the list of segments; 0 if it is not listed. No I/O. The default suits
+    /// bodies that are not in files.
+    fn listed_bytes(&self, _segment: u64) -> u64 {
+        u64::MAX
+    }
+
+    /// The offset up to which a segment on the disk may have records; 0 if it cannot be opened.
+    fn readable_bytes(&self, _segment: u64) -> u64 {
+        u64::MAX
+    }
+
+    /// Ensures that new kept segments get higher numbers than this one.
+    fn reserve_segment(&self, _segment: u64) {}
 }
 
 /// Decodes the log index of the command in a log record from the record's first bytes; `None` if it carries no command.
@@ -115,7 +129,11 @@ impl Segments for JournalBodies {
     }
 
     fn recycle(&self, segment: u64) -> Result<(), String> {
-        self.journal.recycle(segment).map_err(|error| error.to_string())
+        match self.journal.recycle(segment) {
+            // An earlier attempt has taken it off the list, and then failed to remove a file.
+            Ok(()) | Err(RecycleError::NotFound(_)) => Ok(()),
+            Err(error) => Err(error.to_string()),
+        }
     }
 }
 
@@ -144,6 +162,18 @@ impl Bodies for JournalBodies {
             BodyRef { record, offset, len: record.len - offset }
         };
         Ok(positions.into_iter().map(place).collect())
+    }
+
+    fn listed_bytes(&self, segment: u64) -> u64 {
+        self.journal.listed_bytes(segment).unwrap_or(0)
+    }
+
+    fn readable_bytes(&self, segment: u64) -> u64 {
+        self.journal.readable_bytes(segment).unwrap_or(0)
+    }
+
+    fn reserve_segment(&self, segment: u64) {
+        self.journal.reserve_kept(segment);
     }
 }
 

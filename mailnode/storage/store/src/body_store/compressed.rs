@@ -120,6 +120,7 @@ impl Store {
         if !lengths.eq(bodies.iter().map(|(_, body)| body.bytes().len())) {
             return Err(StoreError::Bodies("bodies were not stored unchanged".to_owned()));
         }
+        kept.last().map_or(Ok(()), |last| self.note_segment(last.record.segment))?;
         let places = kept.into_iter().zip(bodies).map(|(place, (_, body))| match body {
             Stored::Plain(_) => place,
             Stored::Compressed(_, len) => place.compressed(*len),

@@ -4,13 +4,16 @@
 //! bytes together, and only if the scan has succeeded and the group still has that state. So the live bytes hold either
 //! all of a group or nothing of it, and a count that has failed can be repeated.
 
-use std::ops::ControlFlow;
+use std::{collections::HashMap, ops::ControlFlow};
+
+use quorumail_journal::Position;
 
 use crate::{
     Store, StoreError,
     body_store::{
         body_table::BodyEntry,
         live::{LiveBytes, LiveChange},
+        presence,
     },
     database::txn::{SnapshotView, View},
     keys,
@@ -51,7 +54,13 @@ impl Store {
     /// Counts a group, unless it has been counted or another thread is counting it.
     pub(crate) fn count_group(&self, group: &Group) -> Result<(), StoreError> {
         let Some(view) = self.begin_count(group) else { return Ok(()) };
-        self.finish_count(group, view.space, scan(&view, true))
+        let mut ends = HashMap::<u64, u64>::new();
+        let scanned = scan_records(&view, true, |record| {
+            let end = ends.entry(record.segment).or_default();
+            *end = presence::end_of(record).max(*end);
+        });
+        self.compare_segments(&ends);
+        self.finish_count(group, view.space, scanned)
     }
 
     /// Subtracts a state that was counted, and that its group no longer has.
@@ -92,10 +101,20 @@ impl Store {
 
 /// The bytes of a state's bodies, as a gain or as a loss.
 fn scan(view: &SnapshotView<'_>, is_added: bool) -> Result<LiveBytes, StoreError> {
+    scan_records(view, is_added, drop)
+}
+
+/// Like [`scan`], and calls `visit` with the record of each body.
+fn scan_records(
+    view: &SnapshotView<'_>,
+    is_added: bool,
+    mut visit: impl FnMut(Position),
+) -> Result<LiveBytes, StoreError> {
     let live = LiveBytes::default();
     view.scan(&[keys::BODY], &[keys::BODY], &mut |_, value| {
         if let Some(place) = BodyEntry::decode(value)?.place {
             live.apply([LiveChange { record: place.record, is_added }]);
+            visit(place.record);
         }
         Ok(ControlFlow::Continue(()))
     })?;
@@ -107,7 +126,6 @@ mod tests {
     use std::sync::Arc;
 
     use parking_lot::Mutex;
-    use quorumail_journal::Position;
     use tempfile::TempDir;
 
     use super::*;

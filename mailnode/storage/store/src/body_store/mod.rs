@@ -10,6 +10,7 @@ pub(crate) mod compaction;
 pub(crate) mod compressed;
 pub(crate) mod live;
 pub(crate) mod live_count;
+pub(crate) mod presence;
 pub(crate) mod received;
 pub(crate) mod repair;
 pub(crate) mod scrub;

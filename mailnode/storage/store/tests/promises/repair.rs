@@ -191,12 +191,53 @@ struct Disk {
 
 impl Disk {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        Self::open(tempfile::tempdir().unwrap(), 0)
+    }
+
+    /// Forty messages, of which the first dozen are in segment 1. The log needs none of the first two segments.
+    fn filled() -> Self {
+        let mut disk = Self::new();
+        for n in 1..=40u8 {
+            disk.apply(append("INBOX", &[], NO_QUOTA), vec![n; 1000]);
+        }
+        disk.journal.flush();
+        disk.journal.set_floor(3).unwrap();
+        disk
+    }
+
+    fn restart_after(self, fault: impl FnOnce(&Path)) -> Self {
+        let Self { journal, bodies, store, dir, index } = self;
+        store.checkpoint().unwrap();
+        drop((journal, bodies, store));
+        fault(&dir.path().join("journal"));
+        Self::open(dir, index)
+    }
+
+    fn compact(&self) {
+        let mut compactor = Compactor::new(self.store.clone(), Arc::new(self.bodies.clone()), EVERYTHING);
+        for _ in 0..10 {
+            compactor.step(0, true, &mut |_| ControlFlow::Continue(())).unwrap();
+        }
+    }
+
+    /// The bodies that a check suspects, and those of them that cannot be read.
+    fn suspects(&self, mut check: PresenceCheck) -> (Vec<u64>, Vec<u64>) {
+        let (suspects, next) = self.store.suspect_bodies(GROUP, BodyId(0), &mut check).unwrap();
+        assert_eq!(next, None);
+        let bad = suspects.iter().filter(|id| self.store.check_body(GROUP, **id).unwrap() == BodyCheck::Bad);
+        (suspects.iter().map(|id| id.0).collect(), bad.map(|id| id.0).collect())
+    }
+
+    fn bodies_in(&self, segment: u64) -> Vec<u64> {
+        (1..=40).filter(|n| self.lost(*n).place.record.segment == segment).collect()
+    }
+
+    fn open(dir: tempfile::TempDir, index: u64) -> Self {
         let options = Options { segment_bytes: 16 << 10, ..Options::new(dir.path().join("journal")) };
         let journal = Journal::open(options, |_, _, _| {}).unwrap();
         let bodies = JournalBodies::new(journal.clone(), command_index);
         let store = Store::open(&dir.path().join("index"), Arc::new(bodies.clone())).unwrap();
-        Self { journal, bodies, store, dir, index: 0 }
+        Self { journal, bodies, store, dir, index }
     }
 
     fn apply(&mut self, op: Op, body: Vec<u8>) {
@@ -285,4 +326,96 @@ fn a_scrub_tells_what_is_rotten_and_who_needs_it() {
     let bodies = all_bodies(&disk.store);
     assert_eq!(bodies.len(), 39);
     assert!(bodies.iter().all(|((_, _, uid), body)| body.len() == 1000 && body[999] == uid.0 as u8));
+}
+
+fn shorten(path: &Path, len: u64) {
+    fs::File::options().write(true).open(path).unwrap().set_len(len).unwrap();
+}
+
+#[test]
+fn the_bodies_of_a_removed_or_shortened_segment_are_found_although_it_is_open() {
+    let disk = Disk::filled();
+    let (first, second) = (disk.bodies_in(1), disk.bodies_in(2));
+    assert_eq!(all_bodies(&disk.store).len(), 40);
+    assert_eq!(disk.suspects(PresenceCheck::default()), (vec![], vec![]));
+    assert_eq!(disk.suspects(PresenceCheck::doubting(Some(2..=2))), (second.clone(), vec![]));
+
+    fs::remove_file(disk.segment(1)).unwrap();
+    shorten(&disk.segment(2), disk.lost(second[3]).place.record.offset + 100);
+
+    let lost = [&first[..], &second[3..]].concat();
+    assert_eq!(disk.suspects(PresenceCheck::default()), (lost.clone(), lost));
+}
+
+#[test]
+fn the_count_after_a_start_reveals_a_missing_or_short_segment() {
+    const SEGMENT: &str = "0000000000000001.seg";
+    type Fault = fn(&Path);
+    let faults: [(Fault, bool); 4] = [
+        (|_| {}, false),
+        (|dir| fs::remove_file(dir.join(SEGMENT).with_extension("seg.idx")).unwrap(), false),
+        (|dir| fs::remove_file(dir.join(SEGMENT)).unwrap(), true),
+        (|dir| shorten(&dir.join(SEGMENT), 5000), true),
+    ];
+    for (fault, lacks_bodies) in faults {
+        let disk = Disk::filled().restart_after(fault);
+        assert_eq!(disk.store.lacks_bodies(), None);
+        disk.compact();
+        assert_eq!(disk.store.lacks_bodies(), Some(lacks_bodies));
+    }
+}
+
+#[test]
+fn a_segment_that_cannot_be_listed_stays_until_its_bodies_are_repaired_and_is_then_retired() {
+    for is_removed in [false, true] {
+        let disk = Disk::filled();
+        let first = disk.bodies_in(1);
+        fs::remove_file(disk.segment(1).with_extension("seg.idx")).unwrap();
+        match is_removed {
+            true => fs::remove_file(disk.segment(1)).unwrap(),
+            false => shorten(&disk.segment(1), disk.lost(first[3]).place.record.offset),
+        }
+        let lost = disk.suspects(PresenceCheck::default()).1;
+        assert_eq!(lost, first[if is_removed { 0 } else { 3 }..]);
+        let repair = |n: &u64| disk.store.restore(&disk.lost(*n), vec![*n as u8; 1000].into()).unwrap();
+
+        lost[1..].iter().for_each(repair);
+        disk.compact();
+        assert!(disk.journal.listed_bytes(1).is_some(), "the index still refers to it");
+        repair(&lost[0]);
+        disk.compact();
+
+        assert_eq!(disk.journal.listed_bytes(1), None);
+        let bodies = all_bodies(&disk.store);
+        assert!(bodies.len() == 40 && bodies.iter().all(|((_, _, uid), body)| body[999] == uid.0 as u8));
+        // Needs further files, and so would meet an unusable one in the pool.
+        (1..=40).for_each(|n| repair(&n));
+    }
+}
+
+#[test]
+fn the_location_of_a_body_in_a_lost_kept_segment_never_names_another_body() {
+    let disk = Disk::filled();
+    disk.store.restore(&disk.lost(1), vec![1; 1000].into()).unwrap();
+    let disk = disk.restart_after(|dir| fs::remove_file(dir.join("0000000000000000.kept")).unwrap());
+
+    disk.store.restore(&disk.lost(2), vec![2; 1000].into()).unwrap();
+
+    assert!(disk.store.body(GROUP, BodyId(1)).is_err());
+    assert_eq!(disk.suspects(PresenceCheck::default()).1, [1]);
+}
+
+#[test]
+fn an_open_kept_segment_that_was_cut_short_is_found_although_the_start_seals_it() {
+    let disk = Disk::filled();
+    for n in [1, 2] {
+        disk.store.restore(&disk.lost(n), vec![n as u8; 1000].into()).unwrap();
+    }
+    let cut = disk.lost(2).place.record.offset + 100;
+
+    let disk = disk.restart_after(|dir| shorten(&dir.join("0000000000000000.kept"), cut));
+
+    assert_eq!(disk.suspects(PresenceCheck::default()).1, [2]);
+    disk.compact();
+    assert_eq!(disk.store.lacks_bodies(), Some(true));
 }

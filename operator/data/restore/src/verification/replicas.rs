@@ -65,6 +65,9 @@ pub(super) async fn compare(
         .collect();
     let (mut digests, mut done) = (stream::iter(digests).buffer_unordered(GROUPS_AT_ONCE), 0);
     while let Some((group, reports)) = digests.next().await {
+        if let Some(text) = missing_replicas(status, group) {
+            evidence.add(Verdict::Unknown, Some(group), text);
+        }
         match reports {
             Ok(mut reports) => {
                 if reports
@@ -95,6 +98,15 @@ pub(super) async fn compare(
 fn voters(status: &ClusterStatus, group: u32) -> Vec<usize> {
     let voters = status.groups.iter().filter(|known| known.group == group).flat_map(|known| &known.voters);
     voters.map(|node| usize::try_from(*node).unwrap_or(usize::MAX)).collect()
+}
+
+/// A finding if a group has fewer voters than it is meant to have. Those that exist may well be equal.
+fn missing_replicas(status: &ClusterStatus, group: u32) -> Option<String> {
+    let known = status.groups.iter().find(|known| known.group == group)?;
+    let (voters, planned) = (known.voters.len(), known.target.len());
+    (voters < planned).then(|| {
+        format!("only {voters} of {planned} replicas exist; verify again once the others have been refilled")
+    })
 }
 
 async fn digest_all(
@@ -243,14 +255,14 @@ async fn judge_bodies(
 ) {
     if found.repaired_bodies > 0 {
         let text = format!(
-            "{} corrupt message bodies on mailnode {node} were repaired; check its disk",
+            "{} corrupt or missing message bodies on mailnode {node} were repaired; check its disk",
             found.repaired_bodies
         );
         evidence.add(Verdict::Equal, Some(group), text);
     }
     if !found.bad_bodies.is_empty() {
         let text = format!(
-            "{} message bodies on mailnode {node} are corrupt, and no replica could replace them. A verification with \
+            "{} message bodies on mailnode {node} are corrupt or missing, and no replica could replace them. A verification with \
              --from repairs those that the newest backup or its archive has. Do not replace the volume.",
             found.bad_bodies.len()
         );
