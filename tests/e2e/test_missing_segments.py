@@ -32,11 +32,15 @@ def files_with_message(site, node, pattern="*"):
     return [path for path in files if b"Subject: precious" in path.read_bytes()]
 
 
-def move_to_kept_segment(site, node):
-    """Corrupts the message in the log, so that its repair writes a copy."""
+def corrupt_log(site, node):
     [log] = mail.wait_for(lambda: files_with_message(site, node), what="the message in the log")
     with log.open("r+b") as file:
         os.pwrite(file.fileno(), b"#", file.read().index(b"Subject: precious"))
+
+
+def move_to_kept_segment(site, node):
+    """A repair writes its copy there."""
+    corrupt_log(site, node)
     assert replicas(site, "--full")["result"] == "equal"
     mail.wait_for(lambda: metric(site.node(node), 'quorumail_repairs_total{kind="log"}') == 1, what="a new floor")
 
@@ -64,6 +68,21 @@ def test_a_routine_verification_and_a_start_repair_the_mail_of_a_lost_segment(si
     site = sites.restart(site).wait_ready(TIMEOUT)
     mail.wait_for(lambda: metric(site.node(1), REPAIRS) == 1, TIMEOUT, what="the repair")
     assert len(files_with_message(site, 1)) == 1
+
+
+@pytest.mark.long
+def test_a_start_with_a_damaged_log_repairs_the_mail_in_it(sites):
+    site = with_message(sites, nodes=3)
+    # Damage before further synced records is no torn write.
+    site.deliver("later", size=SHORT)
+    mail.wait_for(lambda: len(site.contents(node=1)["INBOX"][1]) == 2, what="the delivery")
+    site.stop()
+    corrupt_log(site, 1)
+
+    site = sites.restart(site).wait_ready(TIMEOUT)
+
+    mail.wait_for(lambda: metric(site.node(1), REPAIRS) == 1, 40, what="the repair")
+    assert len(files_with_message(site, 1, "*.kept")) == 1
 
 
 @pytest.mark.long
