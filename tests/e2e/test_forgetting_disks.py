@@ -125,12 +125,20 @@ def test_a_recovery_leads_on_if_the_only_copy_does_not_return(tmp_path):
         done = cluster.quorumail("node", "recover", "--gone", "0", "--yes")
 
         assert done.returncode == 0, done
-        shutil.rmtree(cluster.volume(0))
+        old = cluster.volume(0).rename(tmp_path / "old")
         cluster.start(0)
         mail.wait_for(lambda: not any(map(cluster.why_not_ready, range(3))), within=200, what="readiness")
         deliver(cluster, 1, "afterwards")
         assert set(mail.tokens(login(cluster, 1))) == {"first", "known to all", "afterwards"}
         assert inbox(cluster, 1)[0] == validity
+
+        # The volume turns up, with a damaged journal.
+        with open(max((old / "journal").glob("*.seg")), "r+b") as segment:
+            segment.seek(segment.read().index(b"lost-6"))
+            segment.write(b"found")
+        done = cluster.quorumail("node", "salvage", "--volume", str(old), "--yes")
+        assert done.returncode == 1 and "is damaged at offset" in done.stdout, done
+        assert set(LOST[:6]) <= set(mail.tokens(login(cluster, 1)))
 
 
 @pytest.mark.long

@@ -9,6 +9,7 @@ use quorumail_journal::Faults;
 use tokio::time::{Instant, sleep};
 
 use crate::corruption;
+use crate::forgetting::shorten_newest_segment;
 use crate::network::Weather;
 use crate::random::Random;
 use crate::reads;
@@ -240,6 +241,14 @@ async fn strike(world: &Arc<World>, random: &mut Random, fault: Fault, usual: We
             }
             world.trace.event("the network is whole".to_owned());
             world.network.heal();
+        }
+        // The end of the log goes, which only this node and a silent one may have had.
+        Fault::BitFlip if silent && world.can_lose_disk(victim) && !world.may_fail(victim) => {
+            let (other, percent) = (random.pick(&ids).unwrap_or(victim), random.within(0..100));
+            world.trace.event(format!("node {victim}'s newest segment is cut to {percent} %"));
+            world.note_damage(victim);
+            [other, victim].into_iter().for_each(|id| world.crash(id, false));
+            world.with_disks(victim, |disks| shorten_newest_segment(&disks.disk, Some(percent)));
         }
         Fault::BitFlip if world.can_lose_disk(victim) => {
             let bits = random.pick(&[1, 2, 3, 10, 30]).unwrap_or(1);

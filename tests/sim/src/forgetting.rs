@@ -331,5 +331,6 @@ pub(crate) fn shorten_newest_segment(disk: &dyn Disk, percent: Option<u64>) {
         file.set_len(file.len()? * percent / 100)?;
         file.sync_data()
     };
-    shorten().expect("the disk has no other fault");
+    // A disk that is about to lose its power may keep the segment, which is no harder for the node.
+    let _: std::io::Result<()> = shorten();
 }

@@ -9,8 +9,8 @@ use std::{
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
-use quorumail_consensus::{COMMAND_OFFSET, GroupId, RecoveredLog, applied_index, open_log_on};
-use quorumail_journal::{Journal, Options, Position, Pump};
+use quorumail_consensus::{COMMAND_OFFSET, GroupId, RecoveredLog, applied_index, open_log_on_with};
+use quorumail_journal::{Journal, OnDamage, Options, Position, Pump};
 use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
@@ -63,7 +63,8 @@ impl OldVolumeService {
 impl Logs {
     fn open(dir: PathBuf) -> anyhow::Result<Self> {
         let options = Options { verify_after_failure: true, ..Options::new(&dir) };
-        let (journal, pump, recovered) = open_log_on(Arc::new(ReadOnlyDisk(dir)), &options)?;
+        let (journal, pump, recovered) =
+            open_log_on_with(Arc::new(ReadOnlyDisk(dir)), &options, OnDamage::Truncate)?;
         Ok(Self { journal, recovered, _pump: Mutex::new(pump) })
     }
 
@@ -122,7 +123,8 @@ impl OldVolume for OldVolumeService {
                 list(index, "", &mut index_files).context("failed to list the index")?;
             }
             let groups = logs.recovered.entry_ranges().map(|(group, _)| group.0).collect();
-            Ok(message!(VolumeDescription { index_files, groups }))
+            let losses = logs.journal.losses().iter().map(ToString::to_string).collect();
+            Ok(message!(VolumeDescription { index_files, groups, losses }))
         };
         self.read(describe).await
     }

@@ -97,7 +97,7 @@ async fn resolve_doubt(core: &Core, handshake: &Handshake, group: &Group) {
     };
     if !bound.is_certain {
         tracing::error!(group = group.id.0, "most disks have lost data; the most recent log continues");
-        core.memory.state.lock().doubt.needs_renewal = true;
+        core.memory.state.lock().note_possible_loss();
         while core.memory.save(&core.journal, NoteWrite::Unsynced).await.is_err() {
             sleep(POLL_INTERVAL).await;
         }

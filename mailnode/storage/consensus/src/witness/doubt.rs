@@ -74,7 +74,9 @@ pub(crate) fn check(core: &Core, state: &mut State, peer: NodeId, remembered: &P
     }
     state.doubt.evidence = format!("its logs went back behind what node {peer} remembers of them");
     // A peer has resolved its own doubt on this node's word.
-    state.doubt.needs_renewal |= state.has_vouched;
+    if state.has_vouched {
+        state.note_possible_loss();
+    }
     begin(core, state, core.groups().iter().map(|group| group.id).collect());
 }
 

@@ -42,6 +42,8 @@ pub(crate) struct State {
     saved_doubt: Doubt,
     /// When this process last had a replica in doubt.
     pub(crate) doubted: Option<Instant>,
+    /// Whether it has let a group continue that may lack acknowledged entries.
+    pub(crate) may_have_lost_entries: bool,
     /// Whether it has answered a peer in doubt while it had no doubt of its own.
     pub(crate) has_vouched: bool,
     /// The ends of the logs when the process started, for the replicas that had the right to vote.
@@ -55,6 +57,11 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// Notes that a group continues although acknowledged entries may be gone.
+    pub(crate) fn note_possible_loss(&mut self) {
+        (self.doubt.needs_renewal, self.may_have_lost_entries) = (true, true);
+    }
+
     /// Whether the peer may forget what it remembers of this node's earlier processes.
     pub(crate) fn has_checked(&self, peer: NodeId) -> bool {
         self.checked.contains(&peer) && self.saved_doubt.groups.is_superset(&self.doubt.groups)

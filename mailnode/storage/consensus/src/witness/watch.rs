@@ -75,10 +75,10 @@ fn record_own_positions(core: &Core) -> u64 {
 
 /// What this node's disk has lost, and what its replicas wait for.
 fn loss(core: &Core) -> Option<String> {
-    let doubt = {
+    let (doubt, may_have_lost_entries) = {
         let state = core.memory.state.lock();
         state.doubted.filter(|at| at.elapsed() < REPORT_TIME)?;
-        state.doubt.clone()
+        (state.doubt.clone(), state.may_have_lost_entries)
     };
     let groups = doubt.groups.iter().filter_map(|group| core.group(*group));
     let mut silent: BTreeSet<NodeId> =
@@ -87,9 +87,10 @@ fn loss(core: &Core) -> Option<String> {
     silent.retain(|node| has_had_time && core.links.get(*node).is_some_and(|link| !link.is_compared()));
     let silent: Vec<String> = silent.iter().map(|node| format!("node {node}")).collect();
     let state = if doubt.groups.is_empty() {
-        match core.topology().ids().len() {
-            1 => "Changes after that point are gone; restore the missing mail from a backup".to_owned(),
-            _ => "Its replicas have caught up again; check its storage".to_owned(),
+        match may_have_lost_entries {
+            true => "No intact majority was left, so acknowledged changes may be gone; get missing mail back from \
+                     a backup".to_owned(),
+            false => "Its replicas have caught up again; check its storage".to_owned(),
         }
     } else if silent.is_empty() {
         format!("Its replicas of {} are being refilled", describe(&doubt.groups))

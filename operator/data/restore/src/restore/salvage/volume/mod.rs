@@ -96,9 +96,8 @@ impl OldVolume {
         progress: &(dyn Fn(u64) + Send + Sync),
     ) -> Result<Self, RestoreError> {
         let (reader, dir) = (Reader::new(channel), scratch_directory(choices.scratch.as_deref())?);
-        let (store, groups) = reader.open_index(dir.path(), progress).await?;
-        let (mut divergences, mut unreadable, other_changes) =
-            (BTreeMap::new(), Vec::new(), Remainder::default());
+        let (store, groups, mut unreadable) = reader.open_index(dir.path(), progress).await?;
+        let (mut divergences, other_changes) = (BTreeMap::new(), Remainder::default());
         for group in groups {
             unreadable.extend(reader.replay(&store, group).await?);
             let history = read(&store, move |store| store.history(group)).await?.encode();

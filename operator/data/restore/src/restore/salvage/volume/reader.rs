@@ -53,12 +53,13 @@ impl Reader {
         Self { client, runtime: Handle::current() }
     }
 
-    /// Copies the index into `dir`, and opens it. Returns it with the groups that have a state or a log.
+    /// Copies the index into `dir`, and opens it. Returns it with the groups that have a state or a log, and a problem
+    /// for each loss of the journal.
     pub(super) async fn open_index(
         &self,
         dir: &Path,
         progress: &(dyn Fn(u64) + Send + Sync),
-    ) -> Result<(Store, BTreeSet<u32>), RestoreError> {
+    ) -> Result<(Store, BTreeSet<u32>, Vec<String>), RestoreError> {
         let volume = call(self.client.clone().describe_volume(DescribeVolumeRequest::default())).await?;
         let failed =
             |source| RestoreError::Io { action: format!("copy the index to {}", dir.display()), source };
@@ -89,7 +90,8 @@ impl Reader {
         let store = joined(tokio::task::spawn_blocking(move || Store::open(&dir, bodies)).await);
         let store = store.map_err(|error| unreadable(io::Error::other(error)))?;
         let groups = volume.groups.into_iter().chain(store.group_numbers()).collect();
-        Ok((store, groups))
+        let losses = volume.losses.iter().map(|loss| format!("{loss}; log entries after that may be unread"));
+        Ok((store, groups, losses.collect()))
     }
 
     /// Applies the rest of a group's log. Commit marks are written lazily, so it does not stop at the last one. Returns
