@@ -191,6 +191,8 @@ def test_a_loss_among_running_peers_is_repaired_and_reported(tmp_path, part):
         cluster.start(1)
 
         assert "node 1: its disk has lost data" in wait_for_status(cluster, "have caught up again")
+        if part == "journal":
+            mail.wait_for(lambda: "holds every message body" in cluster.log(1).read_text(), what="repair without reads")
         assert inbox(cluster, 1) == acknowledged
         verified = cluster.quorumail("verify", "--full")
         assert verified.returncode == 0, verified

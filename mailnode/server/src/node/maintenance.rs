@@ -76,7 +76,9 @@ impl Maintenance {
         tokio::spawn(mover::run(Arc::clone(groups), Arc::clone(disk), metrics.moves.clone(), rest.clone()));
         tokio::spawn(history::run(Arc::clone(groups), rest.clone()));
         tokio::spawn(repairs.run(rest.clone()));
-        let (dir, lost_from) = (config.data_dir.clone(), journal.lost_from());
+        // The journal does not know of every loss, for example that all its files were gone.
+        let doubted_from = groups.consensus.has_lost_writes().then(|| journal.stats().floor);
+        let (dir, lost_from) = (config.data_dir.clone(), journal.lost_from().or(doubted_from));
         let search = missing_bodies::run(store.clone(), journal.clone(), dir, lost_from, rest.clone());
         tokio::spawn(rest.clone().run_until_cancelled_owned(search));
         tokio::spawn(scrubbing.run_at(sizer.rate(|sizing| sizing.scrub_rate), rest.clone()));
