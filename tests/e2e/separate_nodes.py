@@ -80,4 +80,4 @@ class SeparateNodes:
 
     def quorumail(self, *words: str) -> subprocess.CompletedProcess[str]:
         command = [str(BIN / "quorumail"), "--dev", str(self.directory / "data"), *words]
-        return subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=180, check=False)
+        return subprocess.run(command, capture_output=True, text=True, input="", timeout=180, check=False)

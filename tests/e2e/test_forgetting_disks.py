@@ -16,7 +16,7 @@ from separate_nodes import SeparateNodes
 ALICE, PASSWORD = "alice@example.org", "a password"
 RESOURCES = {"people.yaml": people(["alice"])}
 LOST = [f"lost-{number}" for number in range(12)]
-# Peers refresh their memory of each other, and write their commit marks, within this many seconds.
+# Peers refresh their memory of each other within this many seconds.
 MEMORY_DELAY = 4
 
 
@@ -149,7 +149,6 @@ def test_a_rollback_that_nobody_could_see_is_a_fork_once_the_witness_returns(tmp
         snapshot = cluster.snapshot(1)
         deliver(cluster, 0, *LOST)
         validity, _ = inbox(cluster, 0)
-        time.sleep(MEMORY_DELAY)
         cluster.kill(0, 1)
         cluster.restore(1, snapshot)
         cluster.start(1, 2)

@@ -1,7 +1,7 @@
 //! Acts on a loss of acknowledged entries that consensus has found. ADR 74.
 //!
-//! The cluster takes a new UID, which renews the identifiers that clients know (ADR 53). A node that holds the abandoned
-//! history then leaves the cluster, and keeps its volume for `quorumail node salvage`.
+//! The cluster takes a new UID, which renews the identifiers that clients know (ADR 53). A node that holds the
+//! abandoned history then leaves the cluster, and keeps its volume for `quorumail node salvage`.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,8 +1,8 @@
 //! Disks that lose what they had synced, while the other copy of it is away.
 //!
 //! One voter is absent while two acknowledge mail. The *witness* then leaves too, and the *victim* returns without that
-//! mail. If the loss can be seen, nothing may be lost. Otherwise the fork must be reported once the witness is back, and
-//! the witness must still have the mail.
+//! mail. If the loss can be seen, nothing may be lost. Otherwise the fork must be reported once the witness is back,
+//! and the witness must still have the mail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -24,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 /// How often the disk is looked at: at a few hundred megabytes a second it does not fill from the first mark to the
 /// second in this time.
 const LOOK: Duration = Duration::from_secs(1);
-/// The interval below twice the first mark. The peers learn of that mark a second or two later, and send mail until then.
+/// The interval below twice the first mark. The peers learn of that mark a second or two later, and send mail until
+/// then.
 const CLOSE_LOOK: Duration = Duration::from_millis(250);
 /// The first mark, in free bytes, unless configured; on a small disk a share of its size.
 const NO_NEW_MAIL: u64 = 1 << 30;

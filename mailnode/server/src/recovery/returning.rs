@@ -1,7 +1,7 @@
 //! Keeps volumes closed that a recovery may have replaced while they were away. ADR 66.
 //!
-//! Their UID differs from the recorded one, or has a fence. So it is with snapshots after a deliberate rollback, but then
-//! all nodes answer, and none of them has a later history.
+//! Their UID differs from the recorded one, or has a fence. So it is with snapshots after a deliberate rollback, but
+//! then all nodes answer, and none of them has a later history.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 

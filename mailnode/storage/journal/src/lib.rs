@@ -14,7 +14,7 @@
 //! - `journal` is the public handle; `queue` holds pending appends, and `pump` writes them.
 //! - `format` defines the bytes on disk, and `index` the side index that lists a segment's records.
 //! - `catalog` tracks and creates segments; `tail` writes to one, `segment` reads records, and `kept` writes copies.
-//! - `recovery` opens an existing journal with the help of `scan`; `loss` has what it knows of lost records, in `notes`.
+//! - `recovery` opens an existing journal with `scan`; `loss` keeps the evidence of lost records in `notes`.
 //! - `verify` finds corruption, and `failure` handles a failed disk.
 //! - `disk` is the I/O interface; `fs_disk` implements it on a file system, and `sim_disk` for simulations.
 //!
