@@ -370,6 +370,7 @@ const ALERTS: &[(&str, &str)] = &[
     ("DiskFailing", "DiskFailing"),
     ("DiskFilling", "DiskFilling"),
     ("DiskFull", "DiskFilling"),
+    ("DiskLostWrites", "DiskLostWrites"),
     ("DiskSlow", "DiskSlow"),
     ("DomainAuthBroken", "DomainAuthBroken"),
     ("FilterDeferringMail", "FilterFailing"),
