@@ -233,6 +233,6 @@ def test_a_single_node_starts_and_names_what_it_has_lost(tmp_path):
 
         cluster.start(0)
 
-        assert "from a backup" in wait_for_status(cluster, f"{segment.name} was cut short")
+        assert f"{segment.name} was cut short" in wait_for_status(cluster, "from a backup")
         wait_for_renewal(cluster, 0, validity)
         assert set(mail.tokens(login(cluster, 0))) == {"first"}

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use quorumail_consensus::Consensus;
 use quorumail_journal::Journal;
 use quorumail_polling::poll_pause;
 use quorumail_store::{BodyCheck, BodyId, PresenceCheck, Store, StoreError};
@@ -58,6 +59,7 @@ pub(crate) struct Counts {
 pub async fn run(
     store: Store,
     journal: Journal,
+    consensus: Consensus,
     dir: PathBuf,
     lost_from: Option<u64>,
     stop: CancellationToken,
@@ -69,6 +71,10 @@ pub async fn run(
             Some(true) => break,
             None => poll_pause(POLL_INTERVAL).await,
         }
+    }
+    // A search that fails for an absent replica would be repeated ever more rarely.
+    while consensus.is_in_doubt() {
+        poll_pause(POLL_INTERVAL).await;
     }
     let mut pause = *RETRY_INTERVALS.start();
     loop {

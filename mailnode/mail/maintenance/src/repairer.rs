@@ -52,7 +52,7 @@ struct State {
     /// Who waits for which body.
     under_way: HashMap<Name, Vec<SyncSender<Answer>>>,
     waiting: usize,
-    /// Bodies that could not be repaired, and when that was last tried.
+    /// Bodies that could not be repaired, and when that may be tried again.
     open: BTreeMap<Name, (LostBody, Instant)>,
     /// Segments in which bodies have rotted and that the logs must leave behind.
     rotten: BTreeSet<u64>,
@@ -93,7 +93,7 @@ impl Repairer {
         let name = (lost.group, lost.body);
         let (send, receive) = sync_channel(1);
         let mut state = self.state.lock();
-        if state.open.get(&name).is_some_and(|(_, tried)| tried.elapsed() < PAUSE) {
+        if state.open.get(&name).is_some_and(|(_, retry)| Instant::now() < *retry) {
             return Err("no other replica can currently provide it".to_owned());
         }
         let refuse = || {
@@ -115,7 +115,7 @@ impl Repairer {
     }
 
     /// Tells those who wait, and remembers what is left to do.
-    fn settle(&self, lost: LostBody, mended: Mended) {
+    fn settle(&self, lost: LostBody, mended: Mended, pause: Duration) {
         let name = (lost.group, lost.body);
         let (answer, left) = match mended {
             Mended::Repaired(bytes, from) => {
@@ -136,7 +136,7 @@ impl Repairer {
                 if state.open.len() >= REMEMBERED {
                     state.open.pop_first();
                 }
-                if state.open.insert(name, (lost, Instant::now())).is_none() {
+                if state.open.insert(name, (lost, Instant::now() + pause)).is_none() {
                     told(&lost, &format!("not repaired, will retry: {reason}"));
                 }
             }
@@ -185,9 +185,11 @@ impl RepairWorker {
         let one = |lost: LostBody| {
             let (repairer, mender) = (Arc::clone(&repairer), mender.clone());
             async move {
+                // The node becomes ready as soon as the replica with the body is back.
+                let pause = if mender.consensus.is_in_doubt() { Duration::ZERO } else { PAUSE };
                 let (mended, rotten_log) = mender.repair(lost).await;
                 repairer.state.lock().rotten.extend(rotten_log);
-                repairer.settle(lost, mended);
+                repairer.settle(lost, mended, pause);
             }
         };
         ReceiverStream::new(queue).take_until(stop.cancelled_owned()).for_each_concurrent(AT_ONCE, one).await;

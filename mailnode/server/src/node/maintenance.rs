@@ -79,7 +79,14 @@ impl Maintenance {
         // The journal does not know of every loss, for example that all its files were gone.
         let doubted_from = groups.consensus.has_lost_writes().then(|| journal.stats().floor);
         let (dir, lost_from) = (config.data_dir.clone(), journal.lost_from().or(doubted_from));
-        let search = missing_bodies::run(store.clone(), journal.clone(), dir, lost_from, rest.clone());
+        let search = missing_bodies::run(
+            store.clone(),
+            journal.clone(),
+            groups.consensus.clone(),
+            dir,
+            lost_from,
+            rest.clone(),
+        );
         tokio::spawn(rest.clone().run_until_cancelled_owned(search));
         tokio::spawn(scrubbing.run_at(sizer.rate(|sizing| sizing.scrub_rate), rest.clone()));
         let scrub_rate = sizer.rate(|sizing| sizing.scrub_rate);

@@ -13,6 +13,12 @@ impl Consensus {
         self.0.core.memory.state.lock().doubted.is_some()
     }
 
+    /// Whether some replica has not rejoined its group since this node's disk lost data. The peer that has what it
+    /// lacks may be down meanwhile.
+    pub fn is_in_doubt(&self) -> bool {
+        self.0.core.groups().iter().any(|group| group.log.is_in_doubt())
+    }
+
     /// The groups whose majority has gone on without entries that this node has committed. Its replicas of them keep
     /// what they have, and take no further part.
     pub fn abandoned_groups(&self) -> Vec<GroupId> {
