@@ -29,5 +29,7 @@ pub const COMPRESSION_LEVEL: u32 = HISTORY_LEVEL;
 pub const GROUPS_LEVEL: u32 = 6;
 /// From this level on, the command that creates a mailbox or a list may choose its partition.
 pub const PLACEMENT_LEVEL: u32 = 7;
+/// From this level on, the renewal after a fork also skips UIDs.
+pub const FORK_UIDS_LEVEL: u32 = PLACEMENT_LEVEL;
 /// The levels that this version reads and writes.
 pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=PLACEMENT_LEVEL;

@@ -282,6 +282,11 @@ fn renew(
     }
     for folder in &pending {
         let mut folder = mailbox.folder(crate::FolderId(*folder))?;
+        // If its other messages still match, mbsync keeps its state across a new UIDVALIDITY, and would never fetch a
+        // UID that it has seen in the abandoned history.
+        if mailbox.txn.level >= crate::FORK_UIDS_LEVEL {
+            mailbox.skip_uids(&mut folder, blocks)?;
+        }
         mailbox.end_folder_history(&mut folder, true);
         mailbox.save_folder(&folder);
     }
