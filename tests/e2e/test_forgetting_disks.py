@@ -2,6 +2,7 @@
 
 import contextlib
 import imaplib
+import json
 import os
 import shutil
 import time
@@ -145,10 +146,13 @@ def test_a_recovery_leads_on_if_the_only_copy_does_not_return(tmp_path):
 def test_a_rollback_that_nobody_could_see_is_a_fork_once_the_witness_returns(tmp_path):
     with cluster_of(tmp_path) as cluster:
         deliver(cluster, 0, "first")
+        assert cluster.quorumail("backup", "key", "new", str(tmp_path / "key")).returncode == 0
+        repository = [f"file://{tmp_path}/repository", "--key-file", str(tmp_path / "key")]
         cluster.kill(2)
         snapshot = cluster.snapshot(1)
         deliver(cluster, 0, *LOST)
-        validity, _ = inbox(cluster, 0)
+        validity, acknowledged = inbox(cluster, 0)
+        assert cluster.quorumail("backup", "now", "--to", *repository).returncode == 0
         cluster.kill(0, 1)
         cluster.restore(1, snapshot)
         cluster.start(1, 2)
@@ -165,6 +169,17 @@ def test_a_rollback_that_nobody_could_see_is_a_fork_once_the_witness_returns(tmp
             done = cluster.quorumail("node", "salvage", "0", "--yes")
             assert done.returncode == 0, done
             assert sorted(mail.tokens(login(cluster, 1)).elements()) == sorted(["first", "new history", *LOST])
+        salvaged = sorted(map(int, inbox(cluster, 1)[1]))[2:]
+        assert salvaged[0] > max(map(int, acknowledged)), "a client may keep its highest UID across the renewal"
+        # The backups have the same mail, and add none of it again, even after a deletion.
+        with login(cluster, 1) as client:
+            client.select()
+            client.uid("STORE", str(salvaged[0]), "+FLAGS", r"(\Deleted)")
+            client.expunge()
+        expected = inbox(cluster, 1)
+        assert cluster.quorumail("backup", "now", "--to", *repository).returncode == 0
+        done = cluster.quorumail("-o", "json", "standby", "salvage", "--from", *repository)
+        assert (json.loads(done.stdout)["alreadyThere"], inbox(cluster, 1)) == (len(LOST), expected), done
         cluster.kill(0)
         shutil.rmtree(cluster.volume(0))
         cluster.start(0)

@@ -72,6 +72,12 @@ impl Missing {
         self.0.entry(folder.to_owned()).or_default().uids.insert(uid);
     }
 
+    pub(super) fn remove(&mut self, folder: &str, uid: u32) {
+        if let Some(lacking) = self.0.get_mut(folder) {
+            lacking.uids.remove(uid);
+        }
+    }
+
     /// Whether a folder must be opened. A refused folder must be, even if it lacks no message.
     pub(super) fn has_folder(&self, folder: &str) -> bool {
         self.0.get(folder).is_some_and(|lacking| lacking.refused || !lacking.uids.is_empty())

@@ -13,6 +13,7 @@ mod history;
 mod index;
 mod left_behind;
 mod members;
+mod present;
 mod scheduled;
 mod volume;
 
@@ -151,6 +152,7 @@ pub async fn salvage(
         admin,
         store: opened.store(),
         source: &fence.cluster_uid,
+        forked,
         history: history.ok(),
         cut: cut_of(admin, &fence).await?,
         account_map: AccountMap::new(&accounts, addresses),
@@ -237,6 +239,8 @@ struct Salvage<'a, 'p> {
     store: &'a Store,
     /// The UID of the old cluster.
     source: &'a str,
+    /// Whether a fork has abandoned it. Its mail may then have come from a volume already.
+    forked: bool,
     /// `None` if only mail can be salvaged.
     history: Option<History>,
     cut: Cut,
@@ -345,6 +349,10 @@ impl Salvage<'_, '_> {
         part.renamed = Arc::new(missing::renamed(admin, store, &part, request).await?);
         // Again, under the current names of the folders.
         let mut later = self.later_messages(&part).await?;
+        if self.forked {
+            let present = present::leave_out(admin, store, &part, &mut later).await?;
+            tally.add(|restored| restored.already_there += present);
+        }
         // A folder that takes new UIDs is created even if it is empty.
         created.iter().for_each(|folder| later.refuse(&part.target_name(None, folder)));
         tally.add(|restored| restored.folders += later.folders());

@@ -28,7 +28,7 @@ use crate::restore::{
 };
 
 /// Items that are looked for in one call.
-const SOUGHT_AT_ONCE: usize = 20_000;
+pub(super) const SOUGHT_AT_ONCE: usize = 20_000;
 const UNCERTAIN: &str = "mail that may have been deleted since (--include-uncertain adds it)";
 
 /// What the administrator has decided.
@@ -218,7 +218,7 @@ impl Run<'_, '_> {
 }
 
 /// Runs blocking reads.
-async fn read<T: Send + 'static>(
+pub(super) async fn read<T: Send + 'static>(
     store: &Store,
     read: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
