@@ -43,6 +43,12 @@ class SeparateNodes:
         for process in processes:
             process.wait()
 
+    def stop(self, node: int) -> None:
+        """A clean stop, which syncs the index."""
+        process = self.processes.pop(node)
+        process.terminate()
+        process.wait()
+
     def log(self, node: int) -> Path:
         return self.directory / "data" / f"node-{node}" / "mailnode.log"
 

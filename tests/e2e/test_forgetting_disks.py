@@ -51,11 +51,25 @@ def wait_for_status(cluster, text):
     return mail.wait_for(status, within=60, every=0.5, what=f"{text!r} in the status")
 
 
+def new_repository(cluster):
+    """The arguments after --to or --from."""
+    key = str(cluster.directory / "key")
+    assert cluster.quorumail("backup", "key", "new", key).returncode == 0
+    return [f"file://{cluster.directory}/repository", "--key-file", key]
+
+
+def uid_validity(cluster, node):
+    cluster.wait_ready(node)
+    with login(cluster, node) as client:
+        client.select()
+        return client.response("UIDVALIDITY")[1][0]
+
+
 def wait_for_renewal(cluster, node, validity):
     def is_renewed():
         # The renewal ends all sessions.
         with contextlib.suppress(imaplib.IMAP4.abort, OSError):
-            return inbox(cluster, node)[0] != validity
+            return uid_validity(cluster, node) != validity
 
     mail.wait_for(is_renewed, within=60, every=0.5, what="a new UIDVALIDITY")
 
@@ -146,8 +160,7 @@ def test_a_recovery_leads_on_if_the_only_copy_does_not_return(tmp_path):
 def test_a_rollback_that_nobody_could_see_is_a_fork_once_the_witness_returns(tmp_path):
     with cluster_of(tmp_path) as cluster:
         deliver(cluster, 0, "first")
-        assert cluster.quorumail("backup", "key", "new", str(tmp_path / "key")).returncode == 0
-        repository = [f"file://{tmp_path}/repository", "--key-file", str(tmp_path / "key")]
+        repository = new_repository(cluster)
         cluster.kill(2)
         snapshot = cluster.snapshot(1)
         deliver(cluster, 0, *LOST)
@@ -232,6 +245,74 @@ def test_snapshots_of_different_times_continue_with_the_most_recent_one(tmp_path
 
         wait_for_renewal(cluster, 0, validity)
         assert set(mail.tokens(login(cluster, 0))) == {"before 0", "before 1", "before 2"}
+
+
+def cut_log_only(cluster, node, token):
+    """The index still lists the messages from this one on."""
+    segment = cluster.newest_segment(node)
+    os.truncate(segment, segment.read_bytes().index(token.encode()))
+
+
+def wait_for_tokens(cluster, node, expected):
+    def has_all():
+        # The renewal ends all sessions.
+        with contextlib.suppress(imaplib.IMAP4.abort, OSError):
+            return sorted(mail.tokens(login(cluster, node)).elements()) == sorted(expected)
+
+    mail.wait_for(has_all, what=f"all messages on node {node}")
+
+
+@pytest.mark.long
+def test_messages_that_no_replica_has_stop_no_partition_and_are_repaired_from_an_old_volume(tmp_path):
+    with cluster_of(tmp_path) as cluster:
+        deliver(cluster, 0, "first")
+        cluster.kill(2)
+        deliver(cluster, 0, *LOST)
+        validity, _ = inbox(cluster, 1)
+        cluster.stop(1)
+        cluster.kill(0)
+        cut_log_only(cluster, 1, "lost-0")
+        old = cluster.volume(0).rename(tmp_path / "old")
+
+        cluster.start(0, 1, 2)
+
+        cluster.wait_ready(0, 1, 2)
+        wait_for_renewal(cluster, 2, validity)
+        mail.send(cluster.facts[2]["smtp"], mail.message("x@elsewhere.example", ALICE, "new", token="new"))
+        for node in range(3):
+            wait_for_status(cluster, f"the disk of node {node} has unrepaired")
+        done = cluster.quorumail("node", "salvage", "--volume", str(old), "--yes")
+        assert f"listed but unreadable: {len(LOST)}" in done.stdout, done
+        for node in range(3):
+            wait_for_tokens(cluster, node, ["first", "new", *LOST])
+        verified = cluster.quorumail("verify", "--full")
+        assert verified.returncode == 0 and "repaired" not in verified.stdout, verified
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("command", ["salvage", "restore"])
+def test_messages_that_a_single_node_only_lists_are_repaired_from_the_backup(tmp_path, command):
+    # More than a backup omits for a failing disk.
+    lost = [f"lost-{number}" for number in range(110)]
+    with cluster_of(tmp_path, nodes=1) as cluster:
+        deliver(cluster, 0, "first", *lost)
+        validity, _ = inbox(cluster, 0)
+        repository = new_repository(cluster)
+        backup = json.loads(cluster.quorumail("-o", "json", "backup", "now", "--to", *repository).stdout)["id"]
+        cluster.stop(0)
+        cut_log_only(cluster, 0, "lost-0")
+        cluster.start(0)
+        wait_for_renewal(cluster, 0, validity)
+        done = cluster.quorumail("backup", "now", "--to", *repository)
+        assert done.returncode == 1 and f"holds all other mail, but lacks {len(lost)}" in done.stderr, done
+
+        restore = ["restore", "--backup", backup, "--mailbox", ALICE, "--in-place"]
+        done = cluster.quorumail(*(restore if command == "restore" else ["standby", "salvage"]), "--from", *repository)
+
+        assert done.returncode == 0, done
+        wait_for_tokens(cluster, 0, ["first", *lost])
+        done = cluster.quorumail("backup", "now", "--to", *repository)
+        assert done.returncode == 0, done
 
 
 @pytest.mark.long

@@ -5,13 +5,15 @@ use std::{collections::HashMap, ops::ControlFlow, sync::Arc};
 use bytes::Bytes;
 use quorumail_access::groups::{self, Groups};
 use quorumail_consensus::GroupId;
+use quorumail_maintenance::{missing_bodies, repairer::Repairer};
 use quorumail_message::Address;
 use quorumail_opaque::async_impl;
 use quorumail_proto::{
     MailboxSettings,
     admin::{
         AccountCandidates, AccountIdentity, EncodedLogDigest, FindAccountRequest, FindContentsRequest,
-        FindQueuedRequest, GetLogDigestRequest, MessageContent, Presence, Presences,
+        FindQueuedRequest, GetLogDigestRequest, ListLostBodiesRequest, LostBodies, LostBodyHash,
+        MessageContent, Presence, Presences,
         salvage_server::{Salvage, SalvageServer},
     },
     message,
@@ -24,20 +26,23 @@ use quorumail_store::{
 use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
 
-use crate::{TIMEOUT, failed, mailbox, parse_address, unreadable};
+use crate::{AdminService, TIMEOUT, failed, mailbox, parse_address, unreadable};
 
 /// Items that one request may look for.
 const MAX_SOUGHT: usize = 20_000;
+/// Bodies in one list of lost ones.
+const MAX_LOST: usize = 100_000;
 
 /// The service `Salvage`.
 pub struct SalvageService {
     groups: Arc<Groups>,
+    repairer: Arc<Repairer>,
 }
 
 impl SalvageService {
     /// The tonic service.
-    pub fn server(groups: Arc<Groups>) -> SalvageServer<Self> {
-        SalvageServer::new(Self { groups })
+    pub fn server(admin: &AdminService) -> SalvageServer<Self> {
+        SalvageServer::new(Self { groups: Arc::clone(&admin.groups), repairer: Arc::clone(&admin.repairer) })
     }
 
     /// Reads this node's replica once it has everything that was acknowledged.
@@ -77,6 +82,26 @@ impl Salvage for SalvageService {
             false => self.read(GroupId(group), move |store| store.log_digest(group, &history)).await?,
         };
         Ok(Response::new(message!(EncodedLogDigest { digest: digest.encode() })))
+    }
+
+    async fn list_lost_bodies(
+        &self,
+        _: Request<ListLostBodiesRequest>,
+    ) -> Result<Response<LostBodies>, Status> {
+        let _permit = mailbox::room()?;
+        let (store, unrepaired) = (self.groups.store.clone(), self.repairer.open());
+        let listed =
+            tokio::task::spawn_blocking(move || missing_bodies::list(&store, &unrepaired, MAX_LOST + 1));
+        let listed = listed.await.map_err(|error| Status::internal(error.to_string()))?;
+        let listed = listed.map_err(|error| Status::data_loss(error.to_string()))?;
+        let bodies = listed.iter().take(MAX_LOST);
+        let bodies = bodies.map(|(group, id, hash)| {
+            message!(LostBodyHash { group: *group, body: id.0, hash: hash.0.to_vec() })
+        });
+        Ok(Response::new(message!(LostBodies {
+            bodies: bodies.collect(),
+            has_more: listed.len() > MAX_LOST
+        })))
     }
 
     async fn find_account(

@@ -4,6 +4,7 @@
 //! with which compaction begins has met a segment that is missing or short.
 
 use std::{
+    collections::BTreeSet,
     ops::RangeInclusive,
     path::{Path, PathBuf},
     time::Duration,
@@ -12,7 +13,7 @@ use std::{
 use quorumail_consensus::Consensus;
 use quorumail_journal::Journal;
 use quorumail_polling::poll_pause;
-use quorumail_store::{BodyCheck, BodyId, PresenceCheck, Store, StoreError};
+use quorumail_store::{BodyCheck, BodyHash, BodyId, LostBody, PresenceCheck, Store, StoreError};
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::scrub_progress::{Cursor, ScrubProgress};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// After a search that has left bodies unrepaired. It doubles up to the largest. The repairer retries them as well, but
 /// remembers only some thousands.
 const RETRY_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(6 * 3600);
@@ -55,7 +57,7 @@ pub(crate) struct Counts {
     unrepaired: u64,
 }
 
-/// Returns once no body is known to be missing. Every body in the log from the segment `lost_from` on is read.
+/// Runs until cancelled. Every body in the log from the segment `lost_from` on is read.
 pub async fn run(
     store: Store,
     journal: Journal,
@@ -64,25 +66,34 @@ pub async fn run(
     lost_from: Option<u64>,
     stop: CancellationToken,
 ) {
-    let doubted = DoubtedSegments::load_with(&dir, lost_from.map(|first| first..=journal.last_of_log(0)));
-    while doubted.0.is_none() {
-        match store.lacks_bodies() {
-            Some(false) => return,
-            Some(true) => break,
-            None => poll_pause(POLL_INTERVAL).await,
+    let mut doubted = DoubtedSegments::load_with(&dir, lost_from.map(|first| first..=journal.last_of_log(0)));
+    while !stop.is_cancelled() {
+        let lacks_bodies = store.lacks_bodies();
+        if doubted.0.is_none() && lacks_bodies != Some(true) {
+            // A snapshot may bring a state whose bodies its sender lacks.
+            poll_pause(if lacks_bodies.is_none() { POLL_INTERVAL } else { IDLE_INTERVAL }).await;
+        } else if consensus.is_in_doubt() {
+            // A search that fails for an absent replica would be repeated ever more rarely.
+            poll_pause(POLL_INTERVAL).await;
+        } else if search_until_found(&store, &doubted, &stop).await {
+            store.note_bodies_found();
+            doubted = DoubtedSegments::default();
+            doubted.save(&dir);
+        } else {
+            return;
         }
     }
-    // A search that fails for an absent replica would be repeated ever more rarely.
-    while consensus.is_in_doubt() {
-        poll_pause(POLL_INTERVAL).await;
-    }
+}
+
+/// Returns `false` if the node stops first.
+async fn search_until_found(store: &Store, doubted: &DoubtedSegments, stop: &CancellationToken) -> bool {
     let mut pause = *RETRY_INTERVALS.start();
     loop {
         let (store, check, stop) = (store.clone(), PresenceCheck::doubting(doubted.0.clone()), stop.clone());
         match spawn_blocking(move || search(&store, check, || !stop.is_cancelled())).await {
             Ok(Ok(Some(Counts { repaired, unrepaired: 0 }))) => {
                 tracing::warn!(repaired, "the volume holds every message body that the index refers to");
-                return DoubtedSegments::default().save(&dir);
+                return true;
             }
             Ok(Ok(Some(Counts { repaired, unrepaired }))) => {
                 tracing::error!(
@@ -92,11 +103,38 @@ pub async fn run(
                 );
             }
             Ok(Err(error)) => tracing::warn!(%error, "failed to search for missing bodies; will retry"),
-            Ok(Ok(None)) | Err(_) => return,
+            Ok(Ok(None)) | Err(_) => return false,
         }
         sleep(pause).await;
         pause = (pause * 2).min(*RETRY_INTERVALS.end());
     }
+}
+
+/// Up to `limit` bodies that this node cannot read, with their groups and hashes. `unrepaired` are the known ones.
+///
+/// # Errors
+/// When the index fails.
+pub fn list(
+    store: &Store,
+    unrepaired: &[LostBody],
+    limit: usize,
+) -> Result<Vec<(u32, BodyId, BodyHash)>, StoreError> {
+    let mut suspects: BTreeSet<_> = unrepaired.iter().map(|lost| (lost.group, lost.body)).collect();
+    if suspects.is_empty() && store.lacks_bodies() == Some(false) {
+        return Ok(Vec::new());
+    }
+    let mut check = PresenceCheck::default();
+    for group in store.group_numbers() {
+        let mut next = Some(BodyId(0));
+        while let Some(from) = next.filter(|_| suspects.len() < limit + unrepaired.len()) {
+            let page;
+            (page, next) = store.suspect_bodies(group, from, &mut check)?;
+            suspects.extend(page.into_iter().map(|id| (group, id)));
+        }
+    }
+    let hash =
+        |(group, id)| store.unreadable_hash(group, id).map(|hash| Some((group, id, hash?))).transpose();
+    suspects.into_iter().filter_map(hash).take(limit).collect()
 }
 
 /// Checks all groups. `None` if `step` ends it; see [`check_group`].

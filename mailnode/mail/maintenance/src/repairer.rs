@@ -16,8 +16,8 @@ use std::{
 use bytes::Bytes;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use quorumail_replica::{Mended, Mender};
-use quorumail_store::{BodyId, LostBody, Repair};
+use quorumail_replica::{Mended, Mender, RepairOutcome};
+use quorumail_store::{BodyId, LostBody, Repair, RepairFailure};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -36,7 +36,15 @@ const PAUSE: Duration = Duration::from_secs(10);
 const REMEMBERED: usize = 4096;
 
 type Name = (u32, BodyId);
-type Answer = Result<Bytes, String>;
+type Answer = Result<Bytes, RepairFailure>;
+
+/// A body that could not be repaired.
+struct Unrepaired {
+    lost: LostBody,
+    /// The earliest time for another attempt.
+    retry: Instant,
+    failure: RepairFailure,
+}
 
 /// Takes requests for lost bodies.
 pub struct Repairer {
@@ -52,8 +60,7 @@ struct State {
     /// Who waits for which body.
     under_way: HashMap<Name, Vec<SyncSender<Answer>>>,
     waiting: usize,
-    /// Bodies that could not be repaired, and when that may be tried again.
-    open: BTreeMap<Name, (LostBody, Instant)>,
+    open: BTreeMap<Name, Unrepaired>,
     /// Segments in which bodies have rotted and that the logs must leave behind.
     rotten: BTreeSet<u64>,
 }
@@ -80,7 +87,7 @@ impl Repairer {
 
     /// Lost bodies that no replica could give so far.
     pub fn open(&self) -> Vec<LostBody> {
-        self.state.lock().open.values().map(|(lost, _)| *lost).collect()
+        self.state.lock().open.values().map(|open| open.lost).collect()
     }
 
     /// Segments in which bodies have rotted, since this was last asked, that the logs need for a start.
@@ -89,16 +96,16 @@ impl Repairer {
     }
 
     /// Queues a request, unless the body is being repaired already, and waits in line for the answer.
-    fn ask(&self, lost: LostBody) -> Result<std::sync::mpsc::Receiver<Answer>, String> {
+    fn ask(&self, lost: LostBody) -> Result<std::sync::mpsc::Receiver<Answer>, RepairFailure> {
         let name = (lost.group, lost.body);
         let (send, receive) = sync_channel(1);
         let mut state = self.state.lock();
-        if state.open.get(&name).is_some_and(|(_, retry)| Instant::now() < *retry) {
-            return Err("no other replica can currently provide it".to_owned());
+        if let Some(open) = state.open.get(&name).filter(|open| Instant::now() < open.retry) {
+            return Err(open.failure.clone());
         }
         let refuse = || {
             self.refused.fetch_add(1, Relaxed);
-            "too many repairs are pending; try again".to_owned()
+            RepairFailure::Unavailable("too many repairs are pending; try again".to_owned())
         };
         if state.waiting >= READERS {
             return Err(refuse());
@@ -115,30 +122,37 @@ impl Repairer {
     }
 
     /// Tells those who wait, and remembers what is left to do.
-    fn settle(&self, lost: LostBody, mended: Mended, pause: Duration) {
+    fn settle(&self, lost: LostBody, outcome: RepairOutcome, pause: Duration) {
         let name = (lost.group, lost.body);
-        let (answer, left) = match mended {
+        let (answer, left) = match outcome.mended {
             Mended::Repaired(bytes, from) => {
                 self.repaired.fetch_add(1, Relaxed);
                 told(&lost, &format!("repaired from node {from}"));
                 (Ok(bytes), None)
             }
             Mended::Well(bytes) => (Ok(bytes), None),
-            Mended::NotKept(bytes, reason) => (Ok(bytes), Some(reason)),
-            Mended::Gone => (Err("it is no longer referenced".to_owned()), None),
-            Mended::Lost(reason) => (Err(reason.clone()), Some(reason)),
+            Mended::NotKept(bytes, reason) => (Ok(bytes), Some(RepairFailure::Unavailable(reason))),
+            Mended::Gone => (Err(RepairFailure::Unavailable("it is no longer referenced".to_owned())), None),
+            Mended::Lost(reason) => {
+                let failure = match outcome.is_lost_everywhere {
+                    true => RepairFailure::LostEverywhere(reason),
+                    false => RepairFailure::Unavailable(reason),
+                };
+                (Err(failure.clone()), Some(failure))
+            }
         };
         let mut state = self.state.lock();
         match left {
             None => drop(state.open.remove(&name)),
-            Some(reason) => {
+            Some(failure) => {
                 self.failed.fetch_add(1, Relaxed);
                 if state.open.len() >= REMEMBERED {
                     state.open.pop_first();
                 }
-                if state.open.insert(name, (lost, Instant::now() + pause)).is_none() {
-                    told(&lost, &format!("not repaired, will retry: {reason}"));
+                if !state.open.contains_key(&name) {
+                    told(&lost, &format!("not repaired, will retry: {failure}"));
                 }
+                state.open.insert(name, Unrepaired { lost, retry: Instant::now() + pause, failure });
             }
         }
         let waiters = state.under_way.remove(&name).unwrap_or_default();
@@ -165,9 +179,15 @@ fn told(lost: &LostBody, what: &str) {
 
 impl Repair for Repairer {
     fn body(&self, lost: LostBody) -> Result<Bytes, String> {
+        self.recover(lost).map_err(|failure| failure.to_string())
+    }
+
+    fn recover(&self, lost: LostBody) -> Answer {
         let answer = self.ask(lost)?.recv_timeout(WAIT);
         self.state.lock().waiting -= 1;
-        answer.unwrap_or_else(|_| Err("the other replicas have not responded yet; try again".to_owned()))
+        answer.unwrap_or_else(|_| {
+            Err(RepairFailure::Unavailable("the other replicas have not responded yet; try again".to_owned()))
+        })
     }
 }
 
@@ -187,9 +207,9 @@ impl RepairWorker {
             async move {
                 // The node becomes ready as soon as the replica with the body is back.
                 let pause = if mender.consensus.is_in_doubt() { Duration::ZERO } else { PAUSE };
-                let (mended, rotten_log) = mender.repair(lost).await;
-                repairer.state.lock().rotten.extend(rotten_log);
-                repairer.settle(lost, mended, pause);
+                let outcome = mender.attempt(lost).await;
+                repairer.state.lock().rotten.extend(outcome.corrupt_log_segment);
+                repairer.settle(lost, outcome, pause);
             }
         };
         ReceiverStream::new(queue).take_until(stop.cancelled_owned()).for_each_concurrent(AT_ONCE, one).await;

@@ -45,6 +45,7 @@ mod transport;
 mod types;
 mod witness;
 
+pub use api::bodies::BodyAnswer;
 pub use api::clock::{ClusterClock, ClusterTime};
 pub use api::committed::{CommittedError, CommittedLog};
 pub use api::node::Consensus;

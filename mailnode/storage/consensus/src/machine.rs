@@ -101,6 +101,12 @@ pub trait StateMachine: Send + Sync + 'static {
     /// such body. It must not ask other replicas: two that have both lost the body would ask each other forever.
     fn body(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, MachineError>;
 
+    /// The same for a command that this replica has in its log and has not applied. It may never be committed, so
+    /// return a body only at a format `level` at which the other replica checks its hash.
+    fn unapplied_body(&self, _level: u32, _command: &Bytes) -> Option<Bytes> {
+        None
+    }
+
     /// Makes everything applied so far durable, so that the log before it is no longer needed for recovery.
     fn checkpoint(&self) -> Result<(), MachineError>;
 }

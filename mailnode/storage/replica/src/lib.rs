@@ -14,6 +14,6 @@ pub mod scrub;
 
 pub use machine::{LEVELS, Machine};
 pub use remote::with_remote_bodies;
-pub use repair::{Mended, Mender};
+pub use repair::{Mended, Mender, RepairOutcome};
 pub use retire::{Left, leave_behind};
 pub use scrub::{Looked, Rot, look};

@@ -7,7 +7,10 @@ use futures::future::BoxFuture;
 use quorumail_consensus::{
     BodyClaimer, Committed, GroupId, Levels, MachineError, SnapshotReader, SnapshotWriter, StateMachine,
 };
-use quorumail_store::{BodyId, KNOWN_LEVELS, LogCommand, Reply, Store, StoreError, unwrap_fetching_query};
+use quorumail_store::{
+    BodyId, HISTORY_LEVEL, KNOWN_LEVELS, LogCommand, Proposal, Reply, Store, StoreError,
+    unwrap_fetching_query,
+};
 
 /// The format levels that [`Machine`] supports. Pass them to consensus as
 /// [`Config::levels`](quorumail_consensus::Config).
@@ -109,6 +112,11 @@ impl StateMachine for Machine {
 
     fn body(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, MachineError> {
         self.store.body(group.0, BodyId(index)).map_err(failed(group.0))
+    }
+
+    fn unapplied_body(&self, level: u32, command: &Bytes) -> Option<Bytes> {
+        let body = Proposal::decode(command).ok()?.body;
+        (level >= HISTORY_LEVEL && !body.is_empty()).then_some(body)
     }
 
     fn checkpoint(&self) -> Result<(), MachineError> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorumail_consensus::{Consensus, GroupId, NodeId, offload};
+use quorumail_consensus::{BodyAnswer, Consensus, GroupId, NodeId, offload};
 use quorumail_store::{JournalBodies, LostBody, Store};
 
 /// How long a replica may take to answer.
@@ -24,6 +24,24 @@ pub enum Mended {
     Lost(String),
 }
 
+/// The result of [`Mender::attempt`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RepairOutcome {
+    /// How it ended.
+    pub mended: Mended,
+    /// The body's segment, if the logs must [leave it behind](crate::leave_behind), because a start would read it.
+    pub corrupt_log_segment: Option<u64>,
+    /// Whether every other replica has responded without the body, and no base has it.
+    pub is_lost_everywhere: bool,
+}
+
+impl From<Mended> for RepairOutcome {
+    fn from(mended: Mended) -> Self {
+        Self { mended, corrupt_log_segment: None, is_lost_everywhere: false }
+    }
+}
+
 /// Mends the bodies of one node.
 #[derive(Clone)]
 pub struct Mender {
@@ -36,53 +54,70 @@ pub struct Mender {
 }
 
 impl Mender {
-    /// Repairs one body. Answers besides in which segment it has rotted, when the logs need that: they must leave it behind
-    /// ([`crate::leave_behind`]), as a start would read it.
+    /// [`Mender::attempt`], which returns `mended` and `corrupt_log_segment`.
     pub async fn repair(&self, lost: LostBody) -> (Mended, Option<u64>) {
+        let outcome = self.attempt(lost).await;
+        (outcome.mended, outcome.corrupt_log_segment)
+    }
+
+    /// Repairs one body.
+    pub async fn attempt(&self, lost: LostBody) -> RepairOutcome {
         match self.blocking(move |this| this.look(lost)).await {
-            Ok(Ok((lost, is_log))) => (self.fetch(lost).await, is_log.then_some(lost.place.record.segment)),
-            Ok(Err(mended)) => (mended, None),
-            Err(reason) => (Mended::Lost(reason), None),
+            Ok(Ok((lost, is_log))) => RepairOutcome {
+                corrupt_log_segment: is_log.then_some(lost.place.record.segment),
+                ..self.fetch(lost).await
+            },
+            Ok(Err(mended)) => mended.into(),
+            Err(reason) => Mended::Lost(reason).into(),
         }
     }
 
     /// Asks the other replicas, one after the other, and keeps what fits. Where it cannot be told whether it fits, the word of
     /// a replica counts, as it does in a snapshot, unless another one says something else.
-    async fn fetch(&self, lost: LostBody) -> Mended {
+    async fn fetch(&self, lost: LostBody) -> RepairOutcome {
         let group = GroupId(lost.group);
-        let mut reasons = Vec::new();
+        let (mut reasons, mut is_lost_everywhere) = (Vec::new(), true);
         let mut doubtful: Vec<(Bytes, NodeId)> = Vec::new();
         for node in self.consensus.other_replicas(group) {
-            let body = match self.consensus.fetch_body(node, group, lost.body.0, ANSWER_WITHIN).await {
-                Ok(Some(body)) => body,
-                Ok(None) => {
+            let body = match self.consensus.ask_for_body(node, group, lost.body.0, ANSWER_WITHIN).await {
+                Ok(BodyAnswer::Found(body)) => body,
+                Ok(BodyAnswer::Unreadable(reason)) => {
+                    reasons.push(format!("node {node}: {reason}"));
+                    continue;
+                }
+                Ok(_) => {
                     reasons.push(format!("node {node} does not have it"));
                     continue;
                 }
                 Err(reason) => {
+                    is_lost_everywhere = false;
                     reasons.push(format!("node {node}: {reason}"));
                     continue;
                 }
             };
             match self.fits(&lost, &body).await {
-                Ok(true) => return self.keep(lost, body, Some(node)).await,
+                Ok(true) => return self.keep(lost, body, Some(node)).await.into(),
                 Ok(false) => doubtful.push((body, node)),
                 Err(reason) => reasons.push(format!("node {node}: {reason}")),
             }
         }
         if doubtful.iter().any(|(body, _)| *body != doubtful[0].0) {
+            is_lost_everywhere = false;
             reasons.push("the other replicas disagree, and the correct copy cannot be determined".to_owned());
         } else if let Some((body, node)) = doubtful.pop() {
-            return self.keep(lost, body, Some(node)).await;
+            return self.keep(lost, body, Some(node)).await.into();
         }
         match self.fetch_from_base(lost).await {
-            Ok(Some(body)) => return self.keep(lost, body, None).await,
+            Ok(Some(body)) => return self.keep(lost, body, None).await.into(),
             Ok(None) => {}
-            Err(reason) => reasons.push(reason),
+            Err(reason) => {
+                is_lost_everywhere = false;
+                reasons.push(reason);
+            }
         }
         let reasons =
             if reasons.is_empty() { "there is no other replica".to_owned() } else { reasons.join("; ") };
-        Mended::Lost(reasons)
+        RepairOutcome { is_lost_everywhere, ..Mended::Lost(reasons).into() }
     }
 
     /// The other replicas may have left the body to the base. `None` if no base holds it.

@@ -37,7 +37,7 @@ pub use body_store::compaction::{
 };
 pub use body_store::live::RECORD_OVERHEAD;
 pub use body_store::presence::PresenceCheck;
-pub use body_store::repair::{LostBody, Repair};
+pub use body_store::repair::{LostBody, Repair, RepairFailure};
 pub use body_store::scrub::{Findings, Scrubbed};
 pub use cold_storage::base::Base;
 pub use cold_storage::cold::{DroppedBodies, LocalPage};

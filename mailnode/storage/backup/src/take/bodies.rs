@@ -16,7 +16,8 @@ use crate::{
 
 /// Bytes of remote bodies that one backup of a group downloads only to check them against a new hash.
 pub(super) const RECHECKED_BYTES: u64 = 16 << 30;
-/// Unreadable local bodies that a group's backup omits. With more, the disk has failed, and another replica must do it.
+/// Unreadable local bodies that a group's backup omits. With more, the disk has failed, and another replica must do it,
+/// unless none has them.
 const MAX_OMITTED: u32 = 100;
 /// A repair from another replica may only be slow, so the first unreadable body is tried again after this time.
 const REREAD_DELAY: Duration = Duration::from_secs(5);
@@ -35,7 +36,9 @@ impl<P: Fn(Progress)> Taker<'_, P> {
             read = self.reader.read(body);
         }
         match read {
-            Err(StoreError::Bodies(reason)) if self.omitted < MAX_OMITTED => {
+            Err(StoreError::Bodies(reason))
+                if self.omitted < MAX_OMITTED || self.reader.is_lost_everywhere(body) =>
+            {
                 tracing::error!(
                     body = body.id.0,
                     reason,

@@ -25,6 +25,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::api::bodies;
 use crate::cluster::topology::{self, TopologyError};
 use crate::components::Components;
 use crate::health::availability::{READ_ONLY, Writes};
@@ -32,7 +33,6 @@ use crate::machine::GroupId;
 use crate::replica::group::Group;
 use crate::requests::paired_read;
 use crate::requests::propose::Attempt;
-use crate::runtime::offload;
 use crate::snapshots::snapshot_in::Stream;
 use crate::transport::batches::Batches;
 use crate::transport::lane::{SESSION_REQUESTS, status_text};
@@ -53,8 +53,6 @@ const FORWARDED_AT_ONCE: usize = 4096;
 const MAX_SESSIONS: usize = 4096;
 /// The longest timeout that a peer may set on a forwarded request.
 const MAX_FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a request for a body waits until this replica has applied the body's entry.
-const BODY_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The peer service of a node.
 pub struct PeerService(pub(crate) Arc<Components>);
@@ -264,9 +262,7 @@ impl Peer for PeerService {
     async fn fetch_body(&self, request: Request<BodyRequest>) -> Result<Response<BodyReply>, Status> {
         let BodyRequest { group, index } = request.into_inner();
         let group = self.group(group)?;
-        // A leader applies an entry, and may fail to read its body, before its followers hear of the commit.
-        let _ = tokio::time::timeout(BODY_APPLY_TIMEOUT, group.wait_applied(index)).await;
-        let body = self.body_here(group.id, index).await.map_err(Status::data_loss)?;
+        let body = bodies::for_peer(&self.0, &group, index).await.map_err(Status::data_loss)?;
         Ok(Response::new(BodyReply { body }))
     }
 }
@@ -319,14 +315,6 @@ impl PeerService {
             .iter()
             .map(|group| group.standing(is_damaged || self.0.core.links.unreadable.is(group.id)))
             .collect()
-    }
-
-    /// Reads a body of a local replica for a peer.
-    async fn body_here(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, String> {
-        let _turn = self.0.body_reads.acquire().await.map_err(|error| error.to_string())?;
-        let machine = self.0.core.machine.clone();
-        let read = offload(move || machine.body(group, index)).await;
-        read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 }
 

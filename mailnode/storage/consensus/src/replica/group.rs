@@ -69,6 +69,8 @@ pub(crate) struct Group {
     started: Instant,
     /// The last index of one to two [`crate::config::CAUGHT_UP_PERIOD`]s ago.
     pub(crate) due_index: AtomicU64,
+    /// The next index to apply when a peer's request for a body last waited in vain.
+    pub(crate) stalled_at: AtomicU64,
     pub(crate) quiet: Quiet,
     pub(crate) elections: Elections,
     pub(crate) read_quorum: Arc<ReadQuorum>,
@@ -110,6 +112,7 @@ impl Group {
             released: Mutex::new(None),
             started: Instant::now(),
             due_index: AtomicU64::new(0),
+            stalled_at: AtomicU64::new(u64::MAX),
             quiet: Quiet::default(),
             elections: Elections::default(),
             read_quorum,

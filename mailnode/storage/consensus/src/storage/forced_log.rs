@@ -13,6 +13,7 @@ use crate::machine::{GroupId, NodeId};
 use crate::replica::adapter::Applied;
 use crate::runtime::offload;
 use crate::storage::contents::Contents;
+use crate::storage::log_reader::command_at;
 use crate::storage::open::RecoveredLog;
 use crate::storage::record::{self, Base};
 use crate::types::{
@@ -112,12 +113,7 @@ impl<'a> ForcedLog<'a> {
     async fn command(&self, index: u64) -> io::Result<Option<Bytes>> {
         let Some((_, position)) = self.contents.entry(index) else { return Ok(None) };
         let journal = self.journal.clone();
-        let read = offload(move || journal.read(position)).await.map_err(io::Error::other)?;
-        let entry = record::decode_entry(&read.map_err(io::Error::other)?).map_err(io::Error::other)?;
-        Ok(match entry.payload {
-            Payload::Normal(Command::Normal(command)) => Some(command),
-            _ => None,
-        })
+        offload(move || command_at(&journal, position)).await.map_err(io::Error::other)?
     }
 
     fn truncation_from(&self, index: u64) -> io::Result<Vec<Bytes>> {

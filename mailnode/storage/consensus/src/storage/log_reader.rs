@@ -1,4 +1,4 @@
-//! Reads the logs of a volume on which Raft does not run, for a salvage.
+//! Reads single commands from the logs without Raft, for a salvage or a repair.
 
 use std::{io, ops::Range};
 
@@ -32,10 +32,15 @@ impl RecoveredLog {
         let Some((_, position)) = contents.and_then(|contents| contents.entry(index)) else {
             return Ok(None);
         };
-        let payload = journal.read(position).map_err(io::Error::other)?;
-        Ok(match record::decode_entry(&payload).map_err(io::Error::other)?.payload {
-            Payload::Normal(Command::Normal(command)) => Some((command, position)),
-            _ => None,
-        })
+        Ok(command_at(journal, position)?.map(|command| (command, position)))
     }
+}
+
+/// The command of the entry in a record; `None` for an entry of Raft itself. Blocking.
+pub(crate) fn command_at(journal: &Journal, record: Position) -> io::Result<Option<Bytes>> {
+    let payload = journal.read(record).map_err(io::Error::other)?;
+    Ok(match record::decode_entry(&payload).map_err(io::Error::other)?.payload {
+        Payload::Normal(Command::Normal(command)) => Some(command),
+        _ => None,
+    })
 }

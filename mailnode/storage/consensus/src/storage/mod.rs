@@ -5,7 +5,7 @@ pub(crate) mod checkpoint;
 pub(crate) mod contents;
 pub(crate) mod forced_log;
 pub(crate) mod log;
-mod log_reader;
+pub(crate) mod log_reader;
 pub(crate) mod open;
 pub(crate) mod rebuild;
 pub(crate) mod record;

@@ -62,6 +62,23 @@ async fn a_body_comes_from_any_other_replica_that_can_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_not_applied_an_entry_provides_its_body() {
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let cluster = Cluster::start(3, 1).await;
+    cluster.settled().await;
+    let id = cluster.leader(1).await;
+    let (leader, slow) = (cluster.node(id), (id + 1) % 3);
+    cluster.node(slow).machine.slow_ms.store(3000, std::sync::atomic::Ordering::Relaxed);
+    leader.propose(1, 5, b"body of a message", PATIENCE).await.expect("acknowledged");
+    let index = leader.machine.index_of(GROUP, 5).expect("it was applied");
+
+    let body = leader.consensus.fetch_body(slow, GROUP, index, PATIENCE).await;
+
+    assert_eq!(body.expect("an answer").expect("a body"), &b"body of a message"[..]);
+    cluster.node(slow).machine.slow_ms.store(0, std::sync::atomic::Ordering::Relaxed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rotten_segment_of_the_log_is_left_behind_and_the_replica_goes_on_voting() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let mut cluster = Cluster::start(3, 1).await;

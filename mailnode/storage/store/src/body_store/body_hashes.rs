@@ -125,6 +125,16 @@ impl Store {
         }
     }
 
+    /// The hash of a local body, if the body cannot be read or does not match it. It attempts no repair.
+    pub fn unreadable_hash(&self, group: u32, id: BodyId) -> Result<Option<BodyHash>, StoreError> {
+        let _reading = self.0.readers.enter();
+        let entry = self.view(group)?.map_or(Ok(None), |view| body_table::find(&view, id))?;
+        let reads = Reads { repair: None, ..self.checked_reads(group) };
+        Ok(entry.and_then(|entry| {
+            reads.read_hashed(id, entry.place?, entry.state.hash, None).err().and(entry.state.hash)
+        }))
+    }
+
     /// Reads a local body and compares it with its hash. A bad one is repaired from another replica if possible.
     pub fn check_body(&self, group: u32, id: BodyId) -> Result<BodyCheck, StoreError> {
         let _reading = self.0.readers.enter();

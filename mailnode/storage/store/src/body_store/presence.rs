@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quorumail_journal::{Class, Position};
 
 use crate::{
-    Bodies, BodyId, RECORD_OVERHEAD, Store, StoreError,
+    Bodies, BodyId, BodyRef, RECORD_OVERHEAD, Store, StoreError,
     body_store::body_table::BodyEntry,
     database::{records, txn::View},
     keys,
@@ -54,6 +54,11 @@ pub(crate) fn end_of(record: Position) -> u64 {
     record.offset + RECORD_OVERHEAD + u64::from(record.len)
 }
 
+/// The location of a body that arrived without its bytes. Segments are numbered from 1, so it counts as missing.
+pub(crate) fn nowhere(len: u32) -> BodyRef {
+    BodyRef { record: Position { segment: 0, offset: 0, len }, offset: 0, len }
+}
+
 fn last_kept_key() -> Vec<u8> {
     keys::in_space(keys::ROOT, &[keys::ROOT_LAST_KEPT])
 }
@@ -88,10 +93,15 @@ impl Store {
         Ok((suspects, next))
     }
 
-    /// Whether a segment that the tables refer to was missing or too short at the start. That is a by-product of the
-    /// count of the live bytes, with which compaction begins; `None` until it has ended.
+    /// Whether a segment that the tables refer to was missing or too short. That is a by-product of the count of the
+    /// live bytes, which follows a start and a snapshot; `None` until it has ended.
     pub fn lacks_bodies(&self) -> Option<bool> {
         self.is_counted().then(|| self.0.presence.lacks_bodies.load(SeqCst))
+    }
+
+    /// Resets [`Store::lacks_bodies`], after a search has found every body.
+    pub fn note_bodies_found(&self) {
+        self.0.presence.lacks_bodies.store(false, SeqCst);
     }
 
     /// Takes the end of the last referenced record of each segment, from a count of the live bytes.

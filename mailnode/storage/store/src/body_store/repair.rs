@@ -4,7 +4,7 @@
 //! crash at any point, the table points to either the corrupt record or the good one. The corrupt record is then dead,
 //! and its segment is compacted like any other.
 
-use std::ops::Range;
+use std::{fmt, ops::Range};
 
 use bytes::Bytes;
 
@@ -33,6 +33,28 @@ pub struct LostBody {
 pub trait Repair: Send + Sync {
     /// Returns the whole body, or why it is unavailable.
     fn body(&self, lost: LostBody) -> Result<Bytes, String>;
+
+    /// Like [`Repair::body`], and tells whether a copy may still exist.
+    fn recover(&self, lost: LostBody) -> Result<Bytes, RepairFailure> {
+        self.body(lost).map_err(RepairFailure::Unavailable)
+    }
+}
+
+/// Why a body was not repaired.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RepairFailure {
+    /// A later attempt may succeed.
+    Unavailable(String),
+    /// Every other replica has responded without it. Only a backup or an old volume may have it.
+    LostEverywhere(String),
+}
+
+impl fmt::Display for RepairFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Unavailable(reason) | Self::LostEverywhere(reason)) = self;
+        f.write_str(reason)
+    }
 }
 
 /// Reads the bodies of a group, and repairs those that cannot be read.
@@ -84,6 +106,12 @@ impl Reads<'_> {
             return Err(format!("{reason}; the replacement has {} bytes", whole.len()));
         }
         Ok(prefix.map_or_else(|| whole.clone(), |prefix| whole.slice(..whole.len().min(prefix as usize))))
+    }
+
+    /// Whether no replica has a body that could not be read here.
+    pub(crate) fn is_lost_everywhere(&self, body: BodyId, place: BodyRef) -> bool {
+        let lost = LostBody { group: self.group, body, place };
+        matches!(self.repair.map(|repair| repair.recover(lost)), Some(Err(RepairFailure::LostEverywhere(_))))
     }
 
     /// The body as it is stored. If that fails, it is repaired and returned uncompressed.

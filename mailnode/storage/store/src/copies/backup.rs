@@ -220,6 +220,11 @@ impl BackupReader {
         }
         Ok(bytes)
     }
+
+    /// Whether no other replica has a body that [`BackupReader::read`] has failed to read.
+    pub fn is_lost_everywhere(&self, body: &StoredBody) -> bool {
+        body.place.is_some_and(|place| self.store.reads(self.group).is_lost_everywhere(body.id, place))
+    }
 }
 
 /// Skipping what has not changed since an earlier backup. ADR 72.

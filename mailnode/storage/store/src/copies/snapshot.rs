@@ -5,8 +5,8 @@
 //! the replicated part of an entry in the body table (a remote one, or one that consists of parts, is a plain pair);
 //! `3` end: number of pairs (u64) and a BLAKE3 hash over all other frames; `4` compressed body: like `2`, with the
 //! [compressed form](crate::compression) and its length; `5` skipped body: like `1`, with the state as the value, for a
-//! body that the receiver has [claimed](super::claims). Keys come without their space. If the group has a base, the
-//! pairs of its derived data follow those of its state.
+//! body that the receiver has [claimed](super::claims); `6` lost body: like `5`, for a body that no replica has. Keys
+//! come without their space. If the group has a base, the pairs of its derived data follow those of its state.
 //!
 //! A snapshot is installed into a fresh space of the index, in batches, and takes over by changing one key: memory
 //! stays bounded, and readers see the old state or the new one.
@@ -25,6 +25,7 @@ use crate::{
         body_table::{BodyEntry, BodyState},
         compressed::Stored,
         live_count::LiveCount,
+        presence,
     },
     copies::{claims::Claims, offers::Offers},
     database::{
@@ -51,6 +52,8 @@ const END: u8 = 3;
 const COMPRESSED_BODY: u8 = 4;
 /// Only for a receiver that answers offers.
 const SKIPPED_BODY: u8 = 5;
+/// Versions before 0.6.0 refuse it. Without it, one lost message would keep every other replica from being refilled.
+const LOST_BODY: u8 = 6;
 
 /// Reads a consistent view of a group.
 pub struct SnapshotReader {
@@ -220,7 +223,7 @@ impl SnapshotReader {
         Ok(Some(chunk.into()))
     }
 
-    /// Returns the length of the frame's body, before any compression.
+    /// Returns what the frame counts towards [`CHUNK_PLAIN_BYTES`].
     fn append(&mut self, chunk: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<usize, StoreError> {
         let start = chunk.len();
         let plain_len = self.frame(chunk, key, value)?;
@@ -243,7 +246,13 @@ impl SnapshotReader {
         }
         let intact = Stored::read(reads.bodies, place).and_then(|stored| checked(name, &state, stored));
         let repaired = |_| reads.read_hashed(name, place, state.hash, None).map(Stored::Plain);
-        let stored = intact.or_else(repaired).map_err(StoreError::Bodies)?;
+        let stored = match intact.or_else(repaired) {
+            // The question to the other replicas takes time, so the chunk ends here.
+            Err(_) if reads.is_lost_everywhere(name, place) => {
+                return put_pair(chunk, LOST_BODY, key, &state.encode()).map(|()| CHUNK_PLAIN_BYTES);
+            }
+            stored => stored.map_err(StoreError::Bodies)?,
+        };
         if stored.plain_len() != state.len as usize {
             return Err(StoreError::Bodies(format!(
                 "a body has {} bytes instead of {}",
@@ -285,10 +294,13 @@ impl SnapshotWriter {
             let frame = rest.clone();
             match take(&mut rest, 1)?[0] {
                 PAIR => plain.push(take_pair(&mut rest)?),
-                SKIPPED_BODY => {
+                kind @ (SKIPPED_BODY | LOST_BODY) => {
                     let (key, state) = take_pair(&mut rest)?;
                     let state = BodyState::split(&state)?.0;
-                    let place = Some(self.claims.take(body_of(&key)?, &state)?);
+                    let place = Some(match kind {
+                        LOST_BODY => presence::nowhere(state.len),
+                        _ => self.claims.take(body_of(&key)?, &state)?,
+                    });
                     batch.put(keys::in_space(self.space, &key), BodyEntry { state, place }.encode());
                 }
                 kind @ (BODY | COMPRESSED_BODY) => {

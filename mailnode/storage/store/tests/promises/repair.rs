@@ -180,6 +180,40 @@ fn whoever_meets_a_rotten_body_gets_it_from_the_repair() {
     assert_eq!(node.store.place_of(GROUP, BodyId(6)).unwrap(), before);
 }
 
+/// Fails every repair in the same way.
+struct Failing(RepairFailure);
+
+impl Repair for Failing {
+    fn body(&self, _: LostBody) -> Result<Bytes, String> {
+        Err(self.0.to_string())
+    }
+
+    fn recover(&self, _: LostBody) -> Result<Bytes, RepairFailure> {
+        Err(self.0.clone())
+    }
+}
+
+#[test]
+fn a_snapshot_omits_a_body_only_if_no_replica_has_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, other) = replicas(dir.path());
+    let expected = all_bodies(&node.store);
+    node.bodies.rot(&[7; 1000]);
+    node.store.repair_with(Arc::new(Failing(RepairFailure::LostEverywhere("gone".to_owned()))));
+    other.bodies.rot(&[7; 1000]);
+    other.store.repair_with(Arc::new(Failing(RepairFailure::Unavailable("silent".to_owned()))));
+    assert!(other.store.snapshot(GROUP).unwrap().next_chunk().is_err());
+
+    let to = Node::open(&dir.path().join("to"));
+    transfer(&node.store, &to.store, GROUP);
+
+    to.store.audit(GROUP).unwrap();
+    assert_eq!(to.store.unreadable_hash(GROUP, BodyId(7)).unwrap(), Some(hash_body(&[7; 1000])));
+    assert_eq!(to.store.unreadable_hash(GROUP, BodyId(8)).unwrap(), None);
+    assert!(to.store.replace_body(GROUP, BodyId(7), vec![7; 1000].into()).unwrap());
+    assert_eq!(all_bodies(&to.store), expected);
+}
+
 /// A store over a real journal with small segments, and what was written there.
 struct Disk {
     journal: Journal,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorumail_opaque::boxed;
 use quorumail_proto::admin::{
     AccountCandidates, FindAccountRequest, FindContentsRequest, FindQueuedRequest, GetLogDigestRequest,
-    Presence, Presences, salvage_client::SalvageClient,
+    ListLostBodiesRequest, LostBodies, Presence, Presences, salvage_client::SalvageClient,
 };
 use tonic::transport::Channel;
 
@@ -62,6 +62,15 @@ impl AdminClient {
             async move { node.find_queued(request).await }
         });
         self.presences(answer.await?, request.ids.len())
+    }
+
+    /// The bodies that one node cannot read.
+    #[boxed]
+    pub async fn lost_bodies(&self, node: usize) -> Result<LostBodies, AdminError> {
+        let missing = || AdminError::Unreachable(format!("mailnode {node} does not exist"));
+        let mut client = client(self.nodes.get(node).ok_or_else(missing)?);
+        let call = move |_, _| async move { client.list_lost_bodies(ListLostBodiesRequest::default()).await };
+        self.one(node, SEARCH_DEADLINE, call).await
     }
 
     fn presences(

@@ -26,6 +26,7 @@ mod incoming;
 mod list_digests;
 mod lists;
 mod locate;
+mod lost_bodies;
 mod mail_settings;
 mod maildir;
 mod missing;
@@ -64,7 +65,7 @@ use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_message::Domain;
 use quorumail_store::{DkimKey, MailboxRecord, Store, StoreError, Timestamp};
 
-use self::{choose::Choice, cut::Cut, scope::Parts, walk::Ahead};
+use self::{choose::Choice, cut::Cut, lost_bodies::Repairs, scope::Parts, walk::Ahead};
 
 pub use self::{
     choose::of_one_founding,
@@ -433,6 +434,12 @@ impl<'p> Tally<'p> {
         add(&mut self.restored.lock());
     }
 
+    /// Whether a message was left out because the cluster lists it.
+    fn has_found_present(&self) -> bool {
+        let restored = self.restored.lock();
+        restored.already_there + restored.elsewhere > 0
+    }
+
     fn verified(&self, messages: u64) {
         self.verified.fetch_add(messages, Relaxed);
     }
@@ -578,6 +585,9 @@ pub async fn restore(
         done?;
     }
     drop(mailboxes);
+    if tally.has_found_present() {
+        Box::pin(Repairs::find(admin, opened.store(), &tally)).await?.apply(&tally).await;
+    }
     acl::restore(admin, (&accounts, opened.store()), &parts.mailboxes, &names, request, &tally).await?;
     lists::restore(admin, (&accounts, opened.store()), &parts.lists, request, &tally).await?;
     if request.scope == Scope::Cluster {

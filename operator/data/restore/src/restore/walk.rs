@@ -241,3 +241,12 @@ pub fn joined<T, E>(result: Result<Result<T, E>, tokio::task::JoinError>) -> Res
         Err(error) => std::panic::resume_unwind(error.into_panic()),
     }
 }
+
+/// Runs blocking reads.
+pub(super) async fn read<T: Send + 'static>(
+    store: &Store,
+    read: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, StoreError> {
+    let store = store.clone();
+    joined(tokio::task::spawn_blocking(move || read(&store)).await)
+}

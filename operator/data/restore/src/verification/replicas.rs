@@ -263,8 +263,8 @@ async fn judge_bodies(
     if !found.bad_bodies.is_empty() {
         let text = format!(
             "{} message bodies on mailnode {node} are corrupt or missing, and no replica could replace them. A \
-             verification with --from repairs those that the newest backup or its archive has. Do not replace the \
-             volume.",
+             verification with --from repairs those that the newest backup or its archive has, and after a fork \
+             `quorumail standby salvage` does. Do not replace the volume.",
             found.bad_bodies.len()
         );
         evidence.add(Verdict::Differs, Some(group), text);

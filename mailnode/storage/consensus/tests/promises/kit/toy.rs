@@ -250,6 +250,10 @@ impl StateMachine for Toy {
         Ok(self.bodies.lock().get(&(group, index)).map(|(_, body)| body.clone()))
     }
 
+    fn unapplied_body(&self, _: u32, command: &Bytes) -> Option<Bytes> {
+        Some(command.slice(8..))
+    }
+
     fn checkpoint(&self) -> Result<(), MachineError> {
         let ended = self.saving.lock();
         if *ended {

@@ -44,6 +44,7 @@ use super::{
     cluster,
     cut::Cut,
     deleted, incoming, joined, list_digests, lists,
+    lost_bodies::Repairs,
     missing::{self, Missing},
     quarantine, queue, reports,
     retry::with_retries,
@@ -164,6 +165,7 @@ pub async fn salvage(
         tally: &tally,
     };
     let groups: Vec<u32> = opened.loaded.reached().keys().copied().filter(|group| *group != 0).collect();
+    Box::pin(Repairs::find(admin, opened.store(), &tally)).await?.apply(&tally).await;
     Box::pin(salvage.run(parts, &groups)).await?;
     let store = opened.store().clone();
     let is_sealed = joined(tokio::task::spawn_blocking(move || is_sealed(&store, &groups)).await)?;

@@ -11,8 +11,8 @@ use quorumail_proto::{
 use quorumail_store::{Store, StoreError, Uid, hash_body};
 use tonic::Code;
 
-use super::volume::{SOUGHT_AT_ONCE, read};
-use crate::restore::{RestoreError, missing::Missing, retry::with_retries, scope::Part};
+use super::volume::SOUGHT_AT_ONCE;
+use crate::restore::{RestoreError, missing::Missing, retry::with_retries, scope::Part, walk::read};
 
 /// Removes from `later` what the mailbox has or has had, and returns how many messages that is.
 pub(super) async fn leave_out(

@@ -18,13 +18,14 @@ use quorumail_proto::{
     admin::{GetLogDigestRequest, Presence},
     message,
 };
-use quorumail_store::{Divergence, LogDigest, Provenance, Store, StoreError};
+use quorumail_store::{Divergence, LogDigest, Provenance, Store};
 use tonic::transport::Channel;
 
 use self::reader::Reader;
 use super::left_behind::{LeftBehind, Remainder};
 use crate::restore::{
-    MAX_PROBLEMS, RestoreError, RestoreProgress, Tally, joined, retry::with_retries, scratch_directory,
+    MAX_PROBLEMS, RestoreError, RestoreProgress, Tally, lost_bodies::Repairs, retry::with_retries,
+    scratch_directory, walk::read,
 };
 
 /// Items that are looked for in one call.
@@ -136,6 +137,9 @@ impl OldVolume {
             Tally { report, progress: Mutex::default(), restored: Mutex::default(), verified: 0.into() };
         self.unreadable.iter().for_each(|problem| tally.problem(problem.clone()));
         let [mail, gone, left] = [(); 3].map(|()| Remainder::default());
+        let repairs = Box::pin(Repairs::find(admin, &self.store, &tally)).await?;
+        let repaired = if adds { repairs.apply(&tally).await } else { repairs.count() };
+        mail.add("cluster", "messages that are listed but unreadable", repaired, "");
         let run = Run { volume: self, admin, adds, accounts: Mutex::default(), mail, gone, left, tally };
         for (&group, _) in self.divergences.range(1..) {
             Box::pin(run.mailboxes(group)).await?;
@@ -215,13 +219,4 @@ impl Run<'_, '_> {
             _ => label.count_in(&self.mail),
         }
     }
-}
-
-/// Runs blocking reads.
-pub(super) async fn read<T: Send + 'static>(
-    store: &Store,
-    read: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, StoreError> {
-    let store = store.clone();
-    joined(tokio::task::spawn_blocking(move || read(&store)).await)
 }
