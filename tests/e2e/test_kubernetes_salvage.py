@@ -61,8 +61,8 @@ def test_the_condition_leads_to_the_salvage_and_the_claim_is_kept(cluster, kubec
         faults = [one for one in status.get("problems", []) if one["runbook"] not in OF_THIS_MACHINE]
         return status.get("formatLevel", 0) >= 5 and not faults
 
-    def degraded():
-        return cluster.condition("mailcluster", "mail", "Degraded", NAMESPACE).get("message", "")
+    def condition(kind):
+        return cluster.condition("mailcluster", "mail", kind, NAMESPACE).get("message", "")
 
     def tokens(node):
         with mail.login(cluster.address(f"pod/mail-{node}", IMAPS, NAMESPACE), ANN, password) as client:
@@ -83,6 +83,7 @@ def test_the_condition_leads_to_the_salvage_and_the_claim_is_kept(cluster, kubec
     for process, _ in frozen:
         os.kill(process, signal.SIGKILL)
     mail.wait_for(lambda: "quorumail node recover" in quorumail("status", check=False), 240, 1, "the loss")
+    mail.wait_for(lambda: "quorumail node recover" in condition("Ready"), 120, 1, "the advice in the condition")
     quorumail("node", "recover", "--yes")
     mail.wait_for(is_healthy, within=240, every=1, what="a healthy cluster")
     assert tokens(0) == []
@@ -91,7 +92,7 @@ def test_the_condition_leads_to_the_salvage_and_the_claim_is_kept(cluster, kubec
     empty(volume)
     copy(tmp_path, volume)
     os.kill(process, signal.SIGKILL)
-    mail.wait_for(lambda: "quorumail node salvage 1" in degraded(), 240, 1, "the refusal")
+    mail.wait_for(lambda: "quorumail node salvage 1" in condition("Degraded"), 240, 1, "the refusal")
     assert "Added: 1" in quorumail("node", "salvage", "1", "--yes")
     assert tokens(0) == ["lost"]
 

@@ -31,7 +31,7 @@ use tokio::{
 use super::{
     Error, LOOK, UNREADY_TIMEOUT, failed,
     standby_status::StatusEditor,
-    status::{Observation, unready},
+    status::{Observation, lost_volumes, reported, unready},
 };
 use crate::runtime::{context::Context, pod_problems};
 
@@ -101,7 +101,12 @@ pub(super) async fn confirm(
     let recent = dialogues.recent(&cluster.uid().unwrap_or_default()).filter(|_| was_ready);
     let verdict = match recent {
         _ if addresses.is_empty() => {
-            Verdict::Fails(format!("Service {name} has no mailnode as a ready endpoint{}", unready(seen)))
+            // A survivor that has restarted still names the last leaders, so the cluster seems to have a majority.
+            let loss = reported(seen).map(lost_volumes).unwrap_or_default();
+            Verdict::Fails(format!(
+                "Service {name} has no mailnode as a ready endpoint{loss}{}",
+                unready(seen)
+            ))
         }
         _ if context.settings.no_probes => Verdict::Serves(format!("Service {name} has ready endpoints")),
         Some(verdict) => verdict,

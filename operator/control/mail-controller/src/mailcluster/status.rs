@@ -242,13 +242,18 @@ fn answering(cluster: &MailCluster, told: &ClusterStatus) -> (usize, usize) {
 /// How the readiness of a mailnode starts that has found the volumes of a majority empty.
 const LOSS_PREFIX: &str = "volumes were lost:";
 
+/// What a mailnode says about lost volumes, as a suffix for a message.
+pub(super) fn lost_volumes(told: &ClusterStatus) -> String {
+    let mut reasons = told.nodes.iter().filter_map(|node| Some(&node.status.as_ref()?.reason));
+    let loss = reasons.find(|reason| reason.starts_with(LOSS_PREFIX));
+    loss.map(|reason| format!("; {reason}")).unwrap_or_default()
+}
+
 /// Why mail is not being served, according to the mailnodes.
 pub fn outage(cluster: &MailCluster, told: &ClusterStatus) -> Option<Observed> {
     let no = |reason, text: String| Some(Observed::no(kind::READY, reason, text));
     let (answering, all) = answering(cluster, told);
-    let mut reasons = told.nodes.iter().filter_map(|node| Some(&node.status.as_ref()?.reason));
-    let loss = reasons.find(|reason| reason.starts_with(LOSS_PREFIX));
-    let loss = loss.map(|reason| format!("; {reason}")).unwrap_or_default();
+    let loss = lost_volumes(told);
     if answering * 2 <= all {
         return no(
             reason::NO_QUORUM,
