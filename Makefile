@@ -43,7 +43,7 @@ dev: build ## Three mailnodes on this machine with the sample's mailboxes and a 
 	$(call say,Starting; for other ports or to keep the mail: make dev ARGS='--base-port 100 --data DIR')
 	'$(BIN)/quorumail' dev --welcome -f manifests/samples/quickstart.yaml $(ARGS)
 
-test: ## The crate tests, and the main job with real processes; needs no root and installs nothing
+test: ## The crate tests, and delivery, failover and restore with real processes; needs no root and installs nothing
 	@$(NEEDS) rust cc writable python loopback
 	@$(SUITE) test
 

@@ -31,7 +31,7 @@ check-programs:
 .PHONY: journeys journey-prerequisites
 journey-prerequisites:
 	@$(NEEDS) python
-journeys: journey-prerequisites build ## The main job with real processes; JOURNEY=NAME selects some
+journeys: journey-prerequisites build ## Delivery, failover and restore with real processes; JOURNEY=NAME selects some
 	$(call say,Journeys)
 	python3 tests/suites/journeys.py $(JOURNEY) --report $(OUT)/reports/$@.xml
 
