@@ -1,11 +1,12 @@
 """Links between the Markdown pages resolve, the source names only pages that exist, and the index leads to all.
 
-Each claim of the security questionnaire names tests that exist.
+Each claim of the security questionnaire names tests that exist, and the README of tests/e2e lists all its modules.
 """
 
 import os
 import re
 from collections import Counter
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -71,6 +72,26 @@ def test_pages_named_in_the_source_exist():
 def test_every_page_is_in_the_index_or_in_a_directory_that_it_links_to():
     listed = {path for _, path, _ in links(DOCS / "README.md")} | {DOCS / "README.md"}
     assert [page for page in DOCS.rglob("*.md") if not {page, page.parent} & listed] == []
+
+
+def unlisted_files_and_unused_names(text, files):
+    """Compares the files with the names and globs of Python modules in the text."""
+    names = re.findall(r"`([\w*]+\.py)`", text)
+    unlisted = [file for file in files if not any(fnmatchcase(file, name) for name in names)]
+    unused = [name for name in names if not any(fnmatchcase(file, name) for file in files)]
+    return unlisted, unused
+
+
+def test_the_readme_of_the_end_to_end_tests_lists_every_module_and_only_those_that_exist():
+    directory = ROOT / "tests" / "e2e"
+    files = sorted(path.name for path in directory.glob("*.py"))
+    assert unlisted_files_and_unused_names((directory / "README.md").read_text(), files) == ([], [])
+
+
+def test_an_unlisted_module_and_a_name_without_a_file_are_reported():
+    text = "| `a.py`, `test_b*.py` | `gone.py`, `gone_*.py` |\n"
+    files = ["a.py", "new.py", "test_b.py", "test_b_c.py"]
+    assert unlisted_files_and_unused_names(text, files) == (["new.py"], ["gone.py", "gone_*.py"])
 
 
 def defined_tests():
