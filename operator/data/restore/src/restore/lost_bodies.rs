@@ -12,6 +12,9 @@ use tonic::Code;
 
 use super::{RestoreError, Tally, retry::with_retries, walk::read};
 
+/// The group and id of a body in the source.
+type Place = (u32, BodyId);
+
 /// A body in one replica.
 struct Replica {
     node: usize,
@@ -23,8 +26,8 @@ struct Replica {
 pub(super) struct Repairs<'a> {
     admin: &'a AdminClient,
     source: &'a Store,
-    /// The group and id in the source, and the replicas that lack the body.
-    bodies: Vec<((u32, BodyId), Vec<Replica>)>,
+    /// Each with the replicas that lack it.
+    bodies: Vec<(Place, Vec<Replica>)>,
 }
 
 impl<'a> Repairs<'a> {
@@ -86,7 +89,7 @@ impl<'a> Repairs<'a> {
         repaired
     }
 
-    async fn repair(&self, (group, id): (u32, BodyId), replicas: &[Replica]) -> Result<(), String> {
+    async fn repair(&self, (group, id): Place, replicas: &[Replica]) -> Result<(), String> {
         let content = read(self.source, move |source| source.body(group, id)).await;
         let content =
             content.map_err(|error| error.to_string())?.ok_or("the source keeps it in cold storage")?;
@@ -98,11 +101,8 @@ impl<'a> Repairs<'a> {
     }
 }
 
-/// The group and id of one body for each of the wanted hashes that the source has.
-fn locate(
-    source: &Store,
-    mut wanted: HashSet<BodyHash>,
-) -> Result<Vec<(BodyHash, (u32, BodyId))>, StoreError> {
+/// One body for each of the wanted hashes that the source has.
+fn locate(source: &Store, mut wanted: HashSet<BodyHash>) -> Result<Vec<(BodyHash, Place)>, StoreError> {
     let mut found = Vec::new();
     for group in source.group_numbers() {
         let mut next = Some(BodyId(0));
