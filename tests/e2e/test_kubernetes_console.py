@@ -184,7 +184,12 @@ def test_a_gateway_reaches_the_console_over_plain_http(helpdesk):
 
 
 def test_the_status_reports_the_scope_and_mistakes(helpdesk):
-    status = helpdesk.get("-n", NAMESPACE, "supportdesk", "support")["status"]
+    def current_status():
+        """An earlier test may just have changed the staff."""
+        found = helpdesk.get("-n", NAMESPACE, "supportdesk", "support")
+        return found["status"]["observedGeneration"] == found["metadata"]["generation"] and found["status"]
+
+    status = mail.wait_for(current_status, every=0.5, what="the status of the current generation")
     assert (status["scope"], status["staff"], status["url"]) == ("Cluster", 1, URL), json.dumps(status)
     helpdesk.apply(documents([desk("vice")]))
     wait_for_reason(helpdesk, "supportdesk", "vice", "Conflict")
