@@ -196,7 +196,19 @@ impl Repair for Failing {
 #[test]
 fn a_snapshot_omits_a_body_only_if_no_replica_has_it() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, other) = replicas(dir.path());
+    // Bodies have a hash from this level on.
+    let [node, other] = ["one", "other"].map(|name| {
+        let mut node = Node::open(&dir.path().join(name));
+        for n in 1..=20u8 {
+            let op = append("INBOX", &[], NO_QUOTA);
+            let command =
+                Command { id: CommandId(n.into()), at: Timestamp(1), op, body: vec![n; 1000].into() };
+            crate::levels::commit(&mut node, GROUP, HISTORY_LEVEL, command.encode_at(HISTORY_LEVEL))
+                .unwrap()
+                .unwrap();
+        }
+        node
+    });
     let expected = all_bodies(&node.store);
     node.bodies.rot(&[7; 1000]);
     node.store.repair_with(Arc::new(Failing(RepairFailure::LostEverywhere("gone".to_owned()))));
