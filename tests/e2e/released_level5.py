@@ -187,6 +187,8 @@ def check_queue(dev: Dev) -> None:
         return [entry for entry in ask(dev, "queue", "list") if entry["reversePath"] == MIA]
 
     [entry] = entries()
+    with pytest.raises(AssertionError, match="it needs a review"):
+        ask(dev, "queue", "release", "--sender", MIA)
     ask(dev, "queue", "release", entry["id"])
     eventually(lambda: f"the relay {RELAY}" in str(entries()))
     ask(dev, "queue", "delete", entry["id"])

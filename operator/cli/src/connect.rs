@@ -133,6 +133,16 @@ async fn only_cluster(client: &Client, namespace: &str) -> Result<String, Failur
 impl Kubernetes {
     /// Forwards to every running pod.
     pub(super) async fn connect(&self) -> Result<AdminClient, Failure> {
+        self.connect_if_started().await?.ok_or_else(|| Failure::Failed(self.not_started()))
+    }
+
+    /// Describes a cluster for which [`Self::connect_if_started`] returns `None`.
+    pub(super) fn not_started(&self) -> String {
+        format!("MailCluster {} has no pods yet", self.cluster)
+    }
+
+    /// `None` if the cluster has no pods yet.
+    pub(super) async fn connect_if_started(&self) -> Result<Option<AdminClient>, Failure> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
         let name = Names::new(&self.cluster).operator_tls;
         let api: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
@@ -151,7 +161,7 @@ impl Kubernetes {
             found.iter().filter_map(|pod| Some((ordinal(&self.cluster, pod)?, pod.name_any()))).collect();
         pods.sort();
         if pods.is_empty() {
-            return Err(Failure::Failed(format!("MailCluster {} has no pods yet", self.cluster)));
+            return Ok(None);
         }
         let mut addresses = Vec::new();
         for (number, pod) in pods {
@@ -161,7 +171,7 @@ impl Kubernetes {
             }
             addresses.push(forward(api.clone(), pod, port::ADMIN).await?);
         }
-        Ok(AdminClient::new(&addresses, &ca, &identity)?)
+        Ok(Some(AdminClient::new(&addresses, &ca, &identity)?))
     }
 
     /// A user who may not read the MailCluster only learns that it has no pods.

@@ -41,17 +41,14 @@ async fn examine(target: &Target, address: Option<&str>) -> Result<Diagnosis, Fa
         return Ok(diagnose::examine(&target.connect().await?, &Conditions::default(), address).await);
     }
     let kubernetes = target.kubernetes().await?;
-    let (admin, conditions) = tokio::join!(kubernetes.connect(), conditions(&kubernetes, address));
+    let (admin, conditions) = tokio::join!(kubernetes.connect_if_started(), conditions(&kubernetes, address));
     let conditions =
         conditions.inspect_err(|error| eprintln!("skipped the resources: {error}")).unwrap_or_default();
-    match admin {
-        Ok(admin) => Ok(diagnose::examine(&admin, &conditions, address).await),
-        // Any other failure, such as a missing permission, says nothing about the mail service.
-        Err(Failure::Failed(why)) if why.ends_with("has no pods yet") => {
-            Ok(Diagnosis::unreachable(&why, &conditions.service, address))
-        }
-        Err(failure) => Err(failure),
-    }
+    // A failure, such as a missing permission, says nothing about the mail service.
+    Ok(match admin? {
+        Some(admin) => diagnose::examine(&admin, &conditions, address).await,
+        None => Diagnosis::unreachable(&kubernetes.not_started(), &conditions.service, address),
+    })
 }
 
 async fn conditions(kubernetes: &Kubernetes, address: Option<&str>) -> Result<Conditions, Failure> {

@@ -123,6 +123,8 @@ struct Recipient {
     next_attempt_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "String::is_empty")]
     last_error: String,
+    #[serde(skip)]
+    explanation: String,
 }
 
 pub(super) async fn run(target: &Target, format: Format, command: &QueueCommand) -> Result<(), Failure> {
@@ -209,10 +211,11 @@ impl From<QueueEntry> for Entry {
                 QueueClass::Held => "held",
                 QueueClass::Unspecified => "unknown",
             },
-            address: recipient.address,
             attempts: recipient.attempts,
             next_attempt_at: output::instant(recipient.next_attempt_at),
-            last_error: recipient.last_error,
+            last_error: recipient.wait_reason().to_string(),
+            explanation: recipient.explanation(),
+            address: recipient.address,
         });
         Self {
             recipients: recipients.collect(),
@@ -255,7 +258,7 @@ fn list_table(entries: &[Entry], now: Timestamp) -> String {
             sender(entry),
             if more == 0 { recipient.to_owned() } else { format!("{recipient} and {more} more") },
             attempts.to_string(),
-            first.map(|recipient| recipient.last_error.clone()).unwrap_or_default(),
+            first.map(|recipient| recipient.explanation.clone()).unwrap_or_default(),
         ]
     });
     output::table(["ID", "QUEUE", "AGE", "SIZE", "FROM", "TO", "ATTEMPTS", "LAST ERROR"], rows)
@@ -280,7 +283,10 @@ fn show_table(entry: &Entry, now: Timestamp) -> String {
             recipient.class.to_owned(),
             recipient.attempts.to_string(),
             if due { "now".to_owned() } else { between(Some(now), recipient.next_attempt_at) },
-            recipient.last_error.clone(),
+            match recipient.last_error.as_str() {
+                error if error.is_empty() || error == recipient.explanation => recipient.explanation.clone(),
+                error => format!("{}; last attempt: {error}", recipient.explanation),
+            },
         ]
     });
     text += &output::table(["TO", "QUEUE", "ATTEMPTS", "NEXT IN", "LAST ERROR"], rows);

@@ -428,7 +428,7 @@ fn held(entry: admin::QueueEntry, eight_bit: bool, now: Timestamp) -> Result<Que
             class: QueueClass::Held,
             attempts: recipient.attempts,
             next_attempt: now,
-            last_error: recipient.last_error.chars().take(1000).collect(),
+            last_error: recipient.wait_reason().to_string().chars().take(1000).collect(),
         })
     });
     let mut restored = QueueEntry {

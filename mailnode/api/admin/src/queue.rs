@@ -15,13 +15,13 @@ use quorumail_access::{
 use quorumail_consensus::GroupId;
 use quorumail_events::{self as events, Generated, Handled};
 use quorumail_message::{Address, Domain, EnhancedStatus, FailedRecipient, Report};
-use quorumail_pipeline::queue::hold_reason;
+use quorumail_pipeline::queue::hold_cause;
 use quorumail_proto::admin::{self, ActOnQueueRequest, ListQueueRequest, act_on_queue_request::Action};
 use quorumail_quarantine::review::is_held_by_rule;
 use quorumail_screening::assessment::without_assessment;
 use quorumail_store::{
-    HoldReason, MailboxRecord, Op, Operation, OriginKind, Query, QueueClass, QueueEntry, QueueId,
-    QueueOrigin, QueueRecipient, Refusal, Reply,
+    HoldCause, MailboxRecord, Op, Operation, OriginKind, Query, QueueClass, QueueEntry, QueueId, QueueOrigin,
+    QueueRecipient, Refusal, Reply, WaitReason,
 };
 use tonic::Status;
 
@@ -210,7 +210,7 @@ async fn from_sender(
 fn needs_id(groups: &Groups, entry: &QueueEntry, origin: &QueueOrigin, action: Action) -> Option<String> {
     let directory = groups.directory();
     match action {
-        Action::Release => hold_reason(&directory, entry, origin),
+        Action::Release => hold_cause(&directory, entry, origin).map(|cause| cause.to_string()),
         Action::Delete | Action::Bounce if origin.kind == OriginKind::Forwarded => {
             let is_deleted = origin.account.and_then(|id| directory.mailbox(id)).is_none();
             is_deleted.then(|| format!("it is incoming mail of the deleted account {}", origin.address))
@@ -221,10 +221,10 @@ fn needs_id(groups: &Groups, entry: &QueueEntry, origin: &QueueOrigin, action: A
 
 /// The same for mail that a rule or a recall holds, or that a list refused. A release in bulk must not let that pass unseen.
 fn needs_review(entry: &QueueEntry, action: Action) -> Option<String> {
-    let mut held =
-        entry.recipients.iter().filter(|to| action == Action::Release && to.class == QueueClass::Held);
-    let reason =
-        &held.find(|to| to.is_refused_copy() || HoldReason::of_queued(&to.last_error).is_some())?.last_error;
+    let held = entry.recipients.iter().filter(|to| action == Action::Release && to.class == QueueClass::Held);
+    let reason = held
+        .map(QueueRecipient::wait_reason)
+        .find(|reason| reason.holds().iter().any(HoldCause::needs_review))?;
     Some(format!("it needs a review ({reason})"))
 }
 
@@ -358,8 +358,8 @@ async fn report(
         address: recipient.address.clone(),
         status: EnhancedStatus::FAILED,
         remote_mta: None,
-        diagnostic: match recipient.last_error.as_str() {
-            "" => "delivery was cancelled by an administrator".to_owned(),
+        diagnostic: match recipient.wait_reason() {
+            none if none.is_empty() => "delivery was cancelled by an administrator".to_owned(),
             last => format!("delivery was cancelled by an administrator; last error: {last}"),
         },
         is_reply: false,
@@ -450,7 +450,7 @@ fn changed_recipient(
                 None => class_of(groups, entry, &recipient.address),
             };
             if account.is_some() && recipient.attempts == 0 {
-                recipient.last_error.clear();
+                recipient.set_wait_reason(&WaitReason::default());
             }
         }
         _ => return None,
@@ -489,7 +489,7 @@ fn entry_out(group: GroupId, entry: QueueEntry) -> admin::QueueEntry {
         class: class_out(recipient.class).into(),
         attempts: recipient.attempts,
         next_attempt_at: recipient.next_attempt.0,
-        last_error: recipient.last_error,
+        last_error: recipient.wait_reason().to_string(),
     });
     admin::QueueEntry {
         id: entry.id.to_string(),

@@ -24,6 +24,11 @@ impl EnhancedStatus {
         Self { class, subject, detail }
     }
 
+    /// RFC 3463 3.3: X.2.2, "Mailbox full".
+    pub const fn is_mailbox_full(self) -> bool {
+        matches!((self.subject, self.detail), (2, 2))
+    }
+
     /// The code in a reply of SMTP: after the three digits of the reply code (RFC 2034 4), or at the very beginning
     /// when `reply` is only its text.
     pub fn find(reply: &str) -> Option<Self> {

@@ -3,10 +3,10 @@
 //! Most crates depend on this one, so it holds only what rarely changes. Records, commands and their encodings are in
 //! `quorumail-model`. These values are stored: see `docs/reference/formats.md` before changing one.
 
+mod causes;
 mod dkim;
 mod endpoint;
 mod flags;
-mod hold_reason;
 mod ids;
 mod list_part;
 mod revision;
@@ -14,10 +14,13 @@ mod rights;
 pub mod size;
 pub mod support;
 
+pub use causes::{
+    AccountHold, AdminRefusal, AttemptFailure, HoldCause, HoldReason, LastingLoss, NotReady, ProblemKind,
+    Recall, RuleHold, WaitReason,
+};
 pub use dkim::{DkimAlgorithm, DkimKey};
 pub use endpoint::{Endpoint, Provider};
 pub use flags::{Flag, Flags};
-pub use hold_reason::{HoldReason, Recall};
 pub use ids::{
     BodyId, CommandId, FolderId, Founding, ListId, MailboxId, ModSeq, MoveId, PartitionId, QueueId,
     Timestamp, Uid, UidValidity, UploadId,

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use calcard::{common::timezone::Tz, icalendar::ICalendar};
 use chrono::{DateTime, Datelike as _};
+use quorumail_types::LastingLoss;
 
 use crate::{
     Component, Invalid, Property, invalid,
@@ -157,12 +158,12 @@ impl Rule {
         match self.part("FREQ") {
             Some("HOURLY" | "DAILY" | "WEEKLY" | "MONTHLY" | "YEARLY") => {}
             Some("SECONDLY" | "MINUTELY") => return invalid("an event may repeat at most hourly"),
-            _ => return invalid("its recurrence rule has no valid FREQ"),
+            _ => return invalid(LastingLoss::NoFrequency.text()),
         }
         if self.0.iter().any(|(name, value)| value.len() > MAX_RULE_BYTES || values(name) > MAX_VALUES)
             || ["BYHOUR", "BYMINUTE", "BYSECOND"].map(values).iter().product::<usize>() > MAX_VALUES
         {
-            return invalid("its recurrence rule has too many values");
+            return invalid(LastingLoss::LongRecurrence.text());
         }
         Ok(())
     }

@@ -9,6 +9,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorumail_store::NotReady;
+
 /// The name of the file.
 const FILE: &str = "cluster-uid";
 /// It has content while the cluster is to be loaded from a repository.
@@ -34,11 +36,11 @@ impl RecordedUid {
     pub fn refusal_to_found(&self) -> Option<String> {
         let file = self.0.as_ref()?.with_file_name(AWAITS_SOURCE_FILE);
         let awaits_source = std::fs::metadata(file).is_ok_and(|file| file.len() > 0);
-        let why = "empty volumes: the cluster is to be loaded from a repository, which needs unused volumes";
-        self.refusal().or_else(|| awaits_source.then(|| why.to_owned()))
+        let why = "the cluster is to be loaded from a repository, which needs unused volumes";
+        self.refusal().or_else(|| awaits_source.then(|| NotReady::EmptyVolumes(why).to_string()))
     }
 
-    /// Why empty volumes must not be used; `None` if the cluster is new. The operator matches the prefix.
+    /// Why empty volumes must not be used; `None` if the cluster is new.
     pub fn refusal(&self) -> Option<String> {
         let path = self.0.as_ref()?;
         let why = match std::fs::read_to_string(path) {
@@ -49,6 +51,6 @@ impl RecordedUid {
                 format!("{} cannot be read ({error}), so the cluster may have had mail", path.display())
             }
         };
-        Some(format!("empty volumes: {why}; see docs/how-to/disaster-recovery.md"))
+        Some(NotReady::EmptyVolumes(&format!("{why}; see docs/how-to/disaster-recovery.md")).to_string())
     }
 }

@@ -38,6 +38,11 @@ pub(crate) fn delay(address: String, reason: &str) -> Failure {
     (address, UNDELIVERABLE, format!("{DELAY_PREFIX}{reason}"))
 }
 
+/// Whether a stored failure is a [`delay`].
+fn is_delay(status: &str, reason: &str) -> bool {
+    status == UNDELIVERABLE && reason.starts_with(DELAY_PREFIX)
+}
+
 /// The value of [`MEETING_FIELD`].
 pub(crate) fn meeting_field(uid: &str) -> Option<String> {
     (uid.len() <= MAX_UID_BYTES)
@@ -113,7 +118,6 @@ fn retract_delays(event: &mut Component, message: &Component, recipients: &[Stri
     if !itip::is_current(event, message) {
         return;
     }
-    let is_delay = |status: &str, reason: &str| status == UNDELIVERABLE && reason.starts_with(DELAY_PREFIX);
     for address in recipients {
         itip::retract_failure(event, &people.0(address), is_delay, people);
     }

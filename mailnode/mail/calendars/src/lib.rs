@@ -71,7 +71,7 @@ pub enum Error {
     #[error("another item has this UID")]
     UidConflict(String),
     /// An item, or an invitation for it, is over its limit.
-    #[error("it is too large")]
+    #[error("{}", quorumail_store::LastingLoss::TooLarge.text())]
     TooLarge,
     /// The mailbox's quota or a limit on the number of items or collections is reached.
     #[error("{0}")]

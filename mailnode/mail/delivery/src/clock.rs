@@ -30,7 +30,7 @@ pub(crate) fn is_due(entry: &QueueEntry, recipient: &QueueRecipient, now: Timest
     let (next, is_new) = (recipient.next_attempt, recipient.attempts == 0);
     let is_misdated = match entry.scheduled() {
         Some(scheduled) if is_new || next <= scheduled => false,
-        _ if is_new && recipient.last_error.is_empty() => next > now.plus_millis(SKEW_MILLIS),
+        _ if is_new && recipient.wait_reason().is_empty() => next > now.plus_millis(SKEW_MILLIS),
         _ => next > retry_horizon(now, retry),
     };
     matches!(recipient.class, QueueClass::Local | QueueClass::Remote) && (next <= now || is_misdated)

@@ -1,10 +1,9 @@
 //! Chooses the error that the queue shows when no host of a destination accepts a connection. What a host said, such
 //! as "554 you are on our block list", is more useful than the next host's "connection refused".
 
-use crate::{ConnectFailure, Host, settle::Reason};
+use quorumail_model::AttemptFailure;
 
-/// Separates the current error from a reply of an earlier attempt.
-const EARLIER: &str = "; earlier: ";
+use crate::{ConnectFailure, Host, settle::Reason};
 
 /// How far a connection got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +24,7 @@ pub(crate) struct Diagnosis(Option<(Progress, Reason)>);
 impl Diagnosis {
     pub(crate) fn add(&mut self, host: &Host, failure: &ConnectFailure, tls: Option<&'static str>) {
         let ConnectFailure { status, text } = failure;
-        let progress = match (starts_with_reply(text), status.as_str()) {
+        let progress = match (AttemptFailure::is_reply(text), status.as_str()) {
             (true, _) if text.starts_with('5') => Progress::PermanentReply,
             (true, _) => Progress::TemporaryReply,
             (false, "4.4.1") => Progress::Unreachable,
@@ -36,7 +35,7 @@ impl Diagnosis {
             let reason = Reason {
                 host: (progress > Progress::Unreachable).then(|| host.name.clone()),
                 tls,
-                ..Reason::own(format!("{status} {} ({}): {text}", host.name, host.addr.ip()))
+                ..Reason::own(AttemptFailure::at_host(status, &host.name, host.addr.ip(), text))
             };
             self.0 = Some((progress, reason));
         }
@@ -45,24 +44,6 @@ impl Diagnosis {
     pub(crate) fn into_reason(self) -> Reason {
         self.0.map_or_else(|| Reason::own("4.4.1 no mail host available"), |(_, reason)| reason)
     }
-}
-
-/// Appends the last reply of an earlier attempt, taken from `last_error`, to a reason that contains no reply.
-pub(crate) fn with_earlier_reply(mut reason: Reason, last_error: &str) -> Reason {
-    let earlier = last_error.split_once(EARLIER).map_or(last_error, |(_, earlier)| earlier);
-    if !has_reply(&reason.text) && has_reply(earlier) {
-        reason.text = format!("{}{EARLIER}{earlier}", reason.text);
-    }
-    reason
-}
-
-/// Whether an error is a reply, or quotes one as [`Diagnosis::add`] does.
-fn has_reply(error: &str) -> bool {
-    starts_with_reply(error) || error.split_once("): ").is_some_and(|(_, text)| starts_with_reply(text))
-}
-
-pub(crate) fn starts_with_reply(text: &str) -> bool {
-    matches!(text.as_bytes(), [b'4' | b'5', b'0'..=b'9', b'0'..=b'9', b' ', ..])
 }
 
 #[cfg(test)]
@@ -91,15 +72,5 @@ mod tests {
             assert!(chosen(&[pair[1], pair[0]]).text.ends_with(pair[1].1), "{pair:?}");
         }
         assert_eq!(chosen(&[BUSY, BUSY]).host.as_deref(), Some("mx0"));
-    }
-
-    #[test]
-    fn a_reply_outlasts_attempts_that_get_none() {
-        let blocked = chosen(&[BLOCKED]).text;
-        let second = with_earlier_reply(chosen(&[REFUSED]), &blocked).text;
-        assert_eq!(second, format!("4.4.1 mx0 (192.0.2.1): cannot connect: refused; earlier: {blocked}"));
-        assert_eq!(with_earlier_reply(chosen(&[REFUSED]), &second).text, second);
-        assert_eq!(with_earlier_reply(chosen(&[BUSY]), &second), chosen(&[BUSY]));
-        assert_eq!(with_earlier_reply(chosen(&[REFUSED]), &chosen(&[SILENT]).text), chosen(&[REFUSED]));
     }
 }

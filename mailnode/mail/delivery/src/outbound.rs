@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use quorumail_message::{Address, headers};
-use quorumail_model::{QueueEntry, QueueRecipient};
+use quorumail_model::{AttemptFailure, QueueEntry, QueueRecipient};
 use quorumail_screening::assessment::without_assessment;
 use quorumail_smtp_client::{Security, TlsProblem};
 use tokio::time::timeout;
@@ -18,7 +18,7 @@ use crate::{
     Transmitted, Transport, Unavailable,
     attempt::{Context, Outcomes, Picked},
     destination::{Destination, Slot},
-    diagnosis::{Diagnosis, starts_with_reply, with_earlier_reply},
+    diagnosis::Diagnosis,
     legacy,
     limits::Allowance,
     pace::Signal,
@@ -125,8 +125,10 @@ impl Outbound<'_> {
             (None, Ok(())) => Vec::new(),
         };
         let explain = |(recipient, outcome): (QueueRecipient, Outcome)| match outcome {
-            Outcome::Deferred(reason) => {
-                let reason = with_earlier_reply(reason, &recipient.last_error);
+            Outcome::Deferred(mut reason) => {
+                if let Some(last) = recipient.wait_reason().failure() {
+                    reason.text = last.followed_by(reason.text);
+                }
                 (recipient, Outcome::Deferred(reason))
             }
             other => (recipient, other),
@@ -439,12 +441,12 @@ impl Outbound<'_> {
 
 /// A reply with such a status is the host's own complaint, not our finding.
 fn is_tls_failure(failure: &ConnectFailure) -> bool {
-    !starts_with_reply(&failure.text) && TLS_STATUSES.contains(&failure.status.as_str())
+    !AttemptFailure::is_reply(&failure.text) && TLS_STATUSES.contains(&failure.status.as_str())
 }
 
 /// Whether the host turned the connection away with 421 or 4.7.x.
 fn is_busy(failure: &ConnectFailure) -> bool {
-    starts_with_reply(&failure.text)
+    AttemptFailure::is_reply(&failure.text)
         && (failure.text.starts_with("421") || failure.status.starts_with("4.7."))
 }
 

@@ -5,14 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorumail_events::Generated;
 use quorumail_message::{Action, Address, EnhancedStatus, FailedRecipient, Report};
-use quorumail_model::{CommandId, QueueClass, QueueEntry, QueueId, QueueRecipient, Timestamp};
+use quorumail_model::{
+    AttemptFailure, CommandId, QueueClass, QueueEntry, QueueId, QueueRecipient, Timestamp,
+};
 use quorumail_screening::assessment::without_assessment;
 
 use crate::{
     attempt::{Context, Picked, insist},
     clock::give_up_after,
     destination::Destination,
-    diagnosis::starts_with_reply,
     ids,
     settle::Settlement,
 };
@@ -155,18 +156,18 @@ fn after(start: Timestamp, time: Duration) -> Timestamp {
 /// Whether the recipient was deferred and belongs into a warning. One that an administrator holds does not.
 fn is_delayed(entry: &QueueEntry, recipient: &QueueRecipient) -> bool {
     matches!(recipient.class, QueueClass::Local | QueueClass::Remote)
-        && !recipient.last_error.is_empty()
+        && !recipient.wait_reason().is_empty()
         && entry.parameters.reports(&recipient.address).delay
 }
 
 fn delay(recipient: &QueueRecipient) -> FailedRecipient {
-    let error = &recipient.last_error;
+    let error = recipient.wait_reason().to_string();
     FailedRecipient {
         address: recipient.address.clone(),
-        status: EnhancedStatus::find(error).filter(|status| status.class == 4).unwrap_or(DELAYED),
+        status: recipient.status().filter(|status| status.class == 4).unwrap_or(DELAYED),
         remote_mta: None,
-        diagnostic: error.clone(),
-        is_reply: starts_with_reply(error),
+        is_reply: AttemptFailure::is_reply(&error),
+        diagnostic: error,
     }
 }
 

@@ -131,7 +131,7 @@ pub(crate) fn settle(
                 let delay = (age / 4).clamp(UNKNOWN_FIRST, retry.max.max(UNKNOWN_FIRST));
                 let attempts = recipient.attempts;
                 // A mailbox that was full is so until it is known to have room.
-                let text = if recipient.is_over_quota() { recipient.last_error.clone() } else { text };
+                let text = if recipient.is_over_quota() { recipient.wait_reason().to_string() } else { text };
                 settlement.later(recipient, attempts, now, delay, &text);
             }
         }
@@ -274,14 +274,14 @@ mod tests {
             settled(QueueClass::Remote, Some("a@x.org"), deferred("451 4.7.1 greylisted\r\nx"), 1000);
         let [changed] = settlement.changed.as_slice() else { panic!() };
         assert_eq!((changed.attempts, changed.next_attempt), (3, Timestamp(241_000)));
-        assert_eq!(changed.last_error, "451 4.7.1 greylisted  x");
+        assert_eq!(changed.wait_reason().to_string(), "451 4.7.1 greylisted  x");
         assert!(settlement.done.is_empty() && settlement.reported.is_empty());
     }
 
     #[test]
     fn an_error_is_bounded() {
         let settlement = settled(QueueClass::Remote, None, deferred(&"\u{e9}".repeat(5000)), 1);
-        assert_eq!(settlement.changed[0].last_error.chars().count(), MAX_ERROR);
+        assert_eq!(settlement.changed[0].wait_reason().to_string().chars().count(), MAX_ERROR);
     }
 
     #[test]

@@ -10,9 +10,7 @@ use futures::future::{BoxFuture, try_join_all};
 use quorumail_access::groups::{self, CommandFailure, DIRECTORY, Groups};
 use quorumail_consensus::GroupId;
 use quorumail_polling::poll_pause;
-use quorumail_store::{
-    ACCOUNTS_LEVEL, DEMOTED_REASON, Demotion, FENCED_REASON, Operation, Refusal, TakeoverState,
-};
+use quorumail_store::{ACCOUNTS_LEVEL, Demotion, NotReady, Operation, Refusal, TakeoverState};
 use tokio::time::Instant;
 
 use crate::archiver::Archiver;
@@ -69,9 +67,9 @@ pub async fn progress(groups: &Groups) -> Result<(Option<Demotion>, bool), Comma
 pub fn reason(groups: &Groups, archiver: &Archiver) -> Option<String> {
     let sealed = groups.directory().demotion().filter(|demotion| demotion.is_sealed);
     match archiver.successor().or_else(|| sealed.as_ref()?.successor.clone()) {
-        Some(successor) => Some(format!("{FENCED_REASON} cluster {successor} has taken over")),
+        Some(successor) => Some(NotReady::Fenced(&format!("cluster {successor} has taken over")).to_string()),
         None => sealed.map(|_| {
-            format!("{DEMOTED_REASON} promote the standby, or run `quorumail standby demote --cancel`")
+            NotReady::Demoted("promote the standby, or run `quorumail standby demote --cancel`").to_string()
         }),
     }
 }

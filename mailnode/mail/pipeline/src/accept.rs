@@ -25,8 +25,8 @@ use quorumail_message::{Address, MailParameters, Received, headers};
 use quorumail_quarantine::review::QueuedHold;
 use quorumail_screening::{Assessment, Verdict, assessment::FIELD as ASSESSMENT_FIELD, marks};
 use quorumail_store::{
-    Directory, GROUPS_LEVEL, MailboxRecord, Op, Operation, OriginKind, QueueEntry, QueueId, QueueOrigin,
-    QueueRecipient, Refusal, Resolution, Timestamp,
+    Directory, GROUPS_LEVEL, HoldCause, MailboxRecord, Op, Operation, OriginKind, QueueEntry, QueueId,
+    QueueOrigin, QueueRecipient, Refusal, Resolution, Timestamp,
 };
 
 use crate::{
@@ -41,7 +41,7 @@ use crate::{
     parameters::{proves_reverse_path, wants_success_report},
     redirect::Authorship,
     rejection::{reject, unavailable},
-    rules::{Applied, both_reasons},
+    rules::Applied,
     send_as::{self, may_send_as},
     submission::Handling,
     verdicts::Assessed,
@@ -214,7 +214,7 @@ impl Pipeline {
         let (checks, is_delayed) =
             ((results.as_str(), dmarc_failed, is_author_proven), handling.due().is_some());
         // A list gets held mail from the queue, after its release.
-        let held: Vec<_> = envelope.recipients.extract_if(.., |to| rules.hold(to).is_some()).collect();
+        let held: Vec<_> = envelope.recipients.extract_if(.., |to| !rules.holds(to).is_empty()).collect();
         let pending = (is_delayed, !held.is_empty());
         let listed = self
             .to_lists(envelope, client_name.as_deref(), parameters, &directory, checks, body, pending)
@@ -435,7 +435,7 @@ impl Pipeline {
         request: &AcceptRequest,
         directory: &Directory,
         results: &str,
-        hold: Option<String>,
+        hold: Option<HoldCause>,
     ) -> Result<Accepted, Rejection> {
         let &AcceptRequest { id, handling, ref envelope, ref parameters, .. } = request;
         let now = groups::now();
@@ -447,17 +447,16 @@ impl Pipeline {
         } else {
             body
         };
-        let recipients =
-            envelope.recipients.iter().map(|to| (to, both_reasons(request.rules.hold(to), hold.clone())));
-        let recipients = recipients.map(|(address, hold)| QueueRecipient {
-            address: address.clone(),
-            class: match hold {
-                Some(_) => quorumail_store::QueueClass::Held,
-                None => directory.queue_class(address, envelope.user.as_ref()),
-            },
-            attempts: 0,
-            next_attempt: arrived,
-            last_error: hold.unwrap_or_default(),
+        let recipients = envelope.recipients.iter().map(|address| {
+            let mut recipient = QueueRecipient {
+                address: address.clone(),
+                class: directory.queue_class(address, envelope.user.as_ref()),
+                attempts: 0,
+                next_attempt: arrived,
+                last_error: String::new(),
+            };
+            recipient.hold(request.rules.holds(address).into_iter().chain(hold.clone()));
+            recipient
         });
         let entry = QueueEntry {
             id,
@@ -497,7 +496,7 @@ impl Pipeline {
             Ok(_) => {
                 request.rules.record_holds(id);
                 if let Some(reason) = hold {
-                    crate::sending_limits::record_hold(id, reason);
+                    crate::sending_limits::record_hold(id, &reason);
                 }
                 if let Some(held) = held {
                     Box::pin(held.announce(&self.groups, &self.hostname)).await;

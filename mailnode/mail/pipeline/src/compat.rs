@@ -2,8 +2,14 @@
 
 use bytes::Bytes;
 use quorumail_message::MailParameters;
+use quorumail_store::{Directory, QueueEntry, QueueOrigin};
 
 use crate::{AcceptRequest, Accepted, Envelope, Pipeline, Rejection};
+
+/// The text of the [`hold_cause`](crate::queue::hold_cause).
+pub fn hold_reason(directory: &Directory, entry: &QueueEntry, origin: &QueueOrigin) -> Option<String> {
+    crate::queue::hold_cause(directory, entry, origin).map(|cause| cause.to_string())
+}
 
 impl Pipeline {
     /// [`Pipeline::accept_request`] for a message without parameters.

@@ -243,13 +243,13 @@ async fn delayed(
     while let Ok(Reply::QueueEntry(Some((entry, _)))) =
         groups.query(group, &Query::QueueEntry(id), TIMEOUT).await
     {
-        let is_untried = |to: &QueueRecipient| to.class == QueueClass::Local && to.last_error.is_empty();
+        let is_untried = |to: &QueueRecipient| to.class == QueueClass::Local && to.wait_reason().is_empty();
         if !entry.recipients.iter().any(is_untried) || Instant::now() > deadline {
             let waiting = entry
                 .recipients
                 .into_iter()
                 .filter(|to| to.class != QueueClass::Remote && !is_untried(to) && !is_held_by_rule(to));
-            return waiting.map(|to| (to.address, to.last_error)).collect();
+            return waiting.map(|to| (to.address.clone(), to.wait_reason().to_string())).collect();
         }
         tokio::time::sleep(FIRST_ATTEMPT_INTERVAL).await;
     }

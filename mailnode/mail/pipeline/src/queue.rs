@@ -24,14 +24,15 @@ use quorumail_message::{Address, Domain, headers};
 use quorumail_quarantine::review::QueuedHold;
 use quorumail_screening::Verdict;
 use quorumail_store::{
-    CommandId, Forwarding, LegacyRoute, ListPart, MailboxRecord, Op, Operation, OriginKind, OriginQuery,
-    PartitionId, Query, QueueClass, QueueEntry, QueueId, QueueOrigin, QueueRecipient, Refusal, Reply,
-    Resolution, Timestamp,
+    CommandId, Forwarding, HoldCause, LegacyRoute, ListPart, MailboxRecord, Op, Operation, OriginKind,
+    OriginQuery, PartitionId, Query, QueueClass, QueueEntry, QueueId, QueueOrigin, QueueRecipient, Refusal,
+    Reply, Resolution, Timestamp,
 };
 use tokio::sync::{Notify, watch};
 
-pub use self::holds::hold_reason;
+pub use self::holds::hold_cause;
 pub(crate) use self::{outbox::Outbox, restricted::Restriction};
+pub use crate::compat::hold_reason;
 use crate::{
     Verdicts,
     decision::Decision,
@@ -281,7 +282,7 @@ impl DeliveryQueue {
         route: &Route,
         body: &Bytes,
         command: CommandId,
-        hold: Option<String>,
+        hold: Option<HoldCause>,
     ) -> Result<(), LocalFailure> {
         let path = (parent.reverse_path.as_ref(), route);
         let kept = crate::kept_copies::keep_forwarded(&self.groups, mailbox, path, command, body).await;
@@ -290,11 +291,9 @@ impl DeliveryQueue {
         let body = headers::prepend(&top, body);
         let now = groups::now();
         let recipient = |address: &Address| {
-            let queued = self.lists.queued_from(Some(&mailbox.address), address, now);
-            match hold.clone() {
-                Some(last_error) => QueueRecipient { class: QueueClass::Held, last_error, ..queued },
-                None => queued,
-            }
+            let mut queued = self.lists.queued_from(Some(&mailbox.address), address, now);
+            queued.hold(hold.clone());
+            queued
         };
         let id = QueueId(command.0);
         let entry = QueueEntry {
@@ -320,7 +319,7 @@ impl DeliveryQueue {
         queued.map_err(|Unavailable(error)| LocalFailure::Unavailable(error))?;
         event.record();
         if let Some(reason) = hold {
-            crate::sending_limits::record_hold(id, reason);
+            crate::sending_limits::record_hold(id, &reason);
         }
         Ok(())
     }
@@ -555,7 +554,7 @@ impl Queue for DeliveryQueue {
         let query = Query::QueueEntry(id);
         match self.groups.query(Groups::group(partition), &query, TIMEOUT).await.map_err(unavailable)? {
             Reply::QueueEntry(Some((mut entry, body))) => {
-                if let Some(reason) = crate::recall::hold_reason(&self.groups.directory(), &entry, &body) {
+                if let Some(reason) = crate::recall::hold_cause(&self.groups.directory(), &entry, &body) {
                     self.hold(partition, &mut entry, &[QueueClass::Remote], reason).await?;
                 }
                 // From here on, a bounce reports a remote failure, as for a message that has never waited.

@@ -4,7 +4,7 @@ use quorumail_access::groups;
 use quorumail_message::Address;
 use quorumail_proto::{admin::CoveringBlock, message};
 use quorumail_store::{
-    Directory, Indicators, MailboxId, MailboxRecord, QueueClass, QueueEntry, Recall, Revision,
+    Directory, HoldCause, Indicators, MailboxId, MailboxRecord, QueueClass, QueueEntry, Revision,
     meets_criteria,
     recall::{Criteria, RecallBlock},
 };
@@ -12,7 +12,7 @@ use quorumail_store::{
 use crate::decision::Decision;
 
 /// Why a queued message must not leave the cluster; `None` if it may. A tenant's block covers mail from its domains.
-pub(crate) fn hold_reason(directory: &Directory, entry: &QueueEntry, body: &[u8]) -> Option<String> {
+pub(crate) fn hold_cause(directory: &Directory, entry: &QueueEntry, body: &[u8]) -> Option<HoldCause> {
     let blocks = directory.recall_blocks()?;
     entry.recipients.iter().find(|recipient| recipient.class == QueueClass::Remote)?;
     let sender = entry.reverse_path.as_ref();
@@ -21,7 +21,7 @@ pub(crate) fn hold_reason(directory: &Directory, entry: &QueueEntry, body: &[u8]
     let domain = domain.and_then(|name| directory.domain(name));
     let revision = domain.as_ref().map_or("", |domain| domain.revision.as_str());
     find(&blocks, revision, account, &Indicators::of(body))
-        .map(|block| Recall::new(&block.recall, None).encode())
+        .map(|block| HoldCause::Recall(block.recall.clone()))
 }
 
 /// The first block that stops a message for this mailbox, of the tenant that `revision` names.

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, Groups};
 use quorumail_events::{Action, Handled};
 use quorumail_store::{
-    ACCOUNTS_LEVEL, CommandId, MailboxRecord, Op, Operation, QueueId, Refusal, TAGGED_LEVEL,
-    sending_limit_reason,
+    ACCOUNTS_LEVEL, CommandId, HoldCause, MailboxRecord, Op, Operation, QueueId, Refusal, TAGGED_LEVEL,
 };
 
 use crate::{Envelope, Pipeline, probe};
@@ -21,7 +20,7 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
 impl Pipeline {
     /// Counts the recipients of a submitted message. Returns the reason to hold it if they exceed the account's limit;
     /// they do not count then. If the count is unavailable, the message is not held.
-    pub(crate) async fn exceeded_sending_limit(&self, envelope: &Envelope) -> Option<String> {
+    pub(crate) async fn exceeded_sending_limit(&self, envelope: &Envelope) -> Option<HoldCause> {
         let account = self.groups.directory().mailbox_named(envelope.user.as_ref()?)?;
         let limit = limit_of(&self.groups, &account, self.limits.recipients_per_hour)?;
         if matches!(&envelope.recipients[..], [to] if probe::is_submitted(Some(&account.address), to)) {
@@ -62,7 +61,7 @@ pub(crate) async fn count(
     limit: u32,
     command: CommandId,
     is_redirect: bool,
-) -> Result<Option<String>, CommandFailure> {
+) -> Result<Option<HoldCause>, CommandFailure> {
     if groups.consensus.level() < TAGGED_LEVEL {
         return Err(CommandFailure::Unavailable(format!("sending limits need format level {TAGGED_LEVEL}")));
     }
@@ -75,14 +74,16 @@ pub(crate) async fn count(
     };
     match groups.execute(Groups::group(account.partition), command, op, Bytes::new(), COUNT_TIMEOUT).await {
         Ok(_) => Ok(None),
-        Err(CommandFailure::Refused(Refusal::OverQuota)) => {
-            Ok(Some(sending_limit_reason(&account.address, limit)))
-        }
+        Err(CommandFailure::Refused(Refusal::OverQuota)) => Ok(Some(HoldCause::SendingLimit {
+            account: account.address.to_string(),
+            recipients_per_hour: limit,
+        })),
         Err(failure) => Err(failure),
     }
 }
 
 /// Logs that a message is durable and held.
-pub(crate) fn record_hold(id: QueueId, reason: String) {
+pub(crate) fn record_hold(id: QueueId, cause: &HoldCause) {
+    let reason = cause.to_string();
     Handled { id: id.to_string(), action: Action::Held, place: "queue", to: Vec::new(), reason }.record();
 }

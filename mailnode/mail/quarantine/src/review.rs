@@ -48,8 +48,7 @@ pub fn is_review_notice(message: &[u8]) -> bool {
 
 /// Whether a rule holds this recipient of a queue entry.
 pub fn is_held_by_rule(recipient: &QueueRecipient) -> bool {
-    recipient.class == QueueClass::Held
-        && HoldReason::of_queued(&recipient.last_error) == Some(HoldReason::Rule)
+    recipient.class == QueueClass::Held && recipient.wait_reason().rule().is_some()
 }
 
 /// The decoded subject of a message, as one short line.

@@ -118,7 +118,7 @@ impl Recovery {
         self.state.lock().is_in_progress()
     }
 
-    /// The reason for not being ready, if volumes were lost. The operator matches the prefix.
+    /// The reason for not being ready, if volumes were lost.
     pub(crate) fn loss(&self) -> Option<String> {
         self.loss.lock().clone()
     }

@@ -62,11 +62,12 @@ fn loss(survey: &Survey) -> Option<String> {
     let lost = survey.lost_groups();
     let directory = if *lost.first()? == 0 { "the directory and " } else { "" };
     let partitions = lost.iter().filter(|group| **group > 0).count();
-    Some(format!(
-        "volumes were lost: too few replicas are left for {directory}{partitions} of {} partitions. Restore those \
-         volumes, or continue from the survivors with `quorumail node recover`",
+    let details = format!(
+        "too few replicas are left for {directory}{partitions} of {} partitions. Restore those volumes, or continue \
+         from the survivors with `quorumail node recover`",
         survey.partitions()
-    ))
+    );
+    Some(quorumail_store::NotReady::VolumesLost(&details).to_string())
 }
 
 /// A recovered group acknowledges mail from one volume until all its other replicas have been refilled.

@@ -382,7 +382,7 @@ async fn what_is_forwarded_or_sent_by_a_list_waits_for_accounts_that_are_on_thei
         let queue = cluster.admin(0).list_queue(ListQueueRequest::default()).await.unwrap().into_inner();
         let left: Vec<_> = queue.entries.iter().flat_map(|entry| &entry.recipients).collect();
         let waits = |recipient: &&QueueRecipient| {
-            recipient.address == "bob@example.org" && recipient.last_error.contains("awaiting restore")
+            recipient.address == "bob@example.org" && recipient.explanation().contains("awaiting restore")
         };
         if left.len() == 2 && left.iter().all(waits) {
             break;
@@ -584,7 +584,7 @@ async fn a_waiting_message_can_be_held_released_and_given_up_with_a_report() {
         smtp.send("alice@example.org", &["bob@remote.test"], FROM_ALICE).await.unwrap().starts_with("250")
     );
     let entry = wait_for_entry(&cluster, |recipient| recipient.attempts == 1).await;
-    assert!(!entry.recipients[0].last_error.is_empty(), "{entry:?}");
+    assert!(!entry.recipients[0].wait_reason().is_empty(), "{entry:?}");
 
     assert_eq!(act(&cluster, Action::Hold, &entry.id).await, 1);
     wait_for_entry(&cluster, |recipient| recipient.class() == QueueClass::Held).await;

@@ -54,7 +54,11 @@ async fn one_full_node_refuses_clients_and_reports_its_disk_while_the_others_tak
         let mut client = ProblemsClient::new(cluster.channel(node));
         let problems =
             client.list_problems(ListProblemsRequest::default()).await.unwrap().into_inner().problems;
-        assert_eq!(problems.iter().any(|problem| problem.kind == "full_disk"), is_full, "{problems:?}");
+        assert_eq!(
+            problems.iter().any(|problem| problem.kind_name() == "full_disk"),
+            is_full,
+            "{problems:?}"
+        );
     }
 
     let mut smtp = Smtp::connect(cluster.address(1, Port::SmtpMx)).await.unwrap();

@@ -1,6 +1,23 @@
 //! Signatures of earlier releases.
 
-use crate::{HoldReason, QuarantineReason, QuarantinedMessage, Recall, RemoteMiss, Reply};
+use crate::{
+    Address, HoldCause, HoldReason, QuarantineReason, QuarantinedMessage, Recall, RemoteMiss, Reply,
+};
+
+/// The text of [`NotReady::Demoted`](crate::NotReady::Demoted) starts with this.
+pub const DEMOTED_REASON: &str = "demoted:";
+/// The same for [`NotReady::Fenced`](crate::NotReady::Fenced).
+pub const FENCED_REASON: &str = "fenced:";
+
+/// The text of a [`HoldCause::SendingLimit`].
+pub fn sending_limit_reason(account: &Address, recipients_per_hour: u32) -> String {
+    HoldCause::SendingLimit { account: account.to_string(), recipients_per_hour }.to_string()
+}
+
+/// The text of a [`HoldCause::refused_copy`].
+pub fn refused_copy_reason(refusal: &str) -> String {
+    HoldCause::refused_copy(refusal).to_string()
+}
 
 impl QuarantineReason {
     /// [`HoldReason::needs_administrator`] for a message that no recall holds.

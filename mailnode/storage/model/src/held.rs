@@ -1,35 +1,54 @@
-//! Queued mail that exceeded a sending limit or was refused, and the selection of queue entries by sender.
+//! Why the recipients of a queue entry wait, and the selection of queue entries by sender.
 //!
 //! Below format level 4 a queue entry has no origin, and an account can use many reverse-paths. The reason for the hold
 //! therefore names the account.
 
-use crate::{Address, QueueEntry, QueueRecipient};
+use quorumail_message::EnhancedStatus;
 
-const PREFIX: &str = "sending limit exceeded by ";
-const REFUSED_PREFIX: &str = "refused, and not bounced to an unproven sender: ";
-/// Characters of a refusal that are kept. A Sieve script chooses its own text.
-const MAX_REFUSAL: usize = 500;
+use crate::{Address, HoldCause, QueueClass, QueueEntry, QueueRecipient, WaitReason};
 
-/// The [`QueueRecipient::last_error`] of mail that is held because `account` exceeded its limit.
-pub fn sending_limit_reason(account: &Address, recipients_per_hour: u32) -> String {
-    format!("{PREFIX}{account} ({recipients_per_hour} recipients per hour)")
-}
+#[expect(clippy::disallowed_fields, reason = "the accessors of the encoded field")]
+impl QueueRecipient {
+    /// Its [`last_error`](Self::last_error), decoded.
+    pub fn wait_reason(&self) -> WaitReason<'_> {
+        WaitReason::decode(&self.last_error)
+    }
 
-/// The [`QueueRecipient::last_error`] of a copy that is held because a list or a group's member refused it.
-pub fn refused_copy_reason(refusal: &str) -> String {
-    let text = refusal.chars().take(MAX_REFUSAL).map(|c| if c.is_control() { ' ' } else { c });
-    REFUSED_PREFIX.chars().chain(text).collect()
+    /// Replaces that reason, and keeps the class.
+    pub fn set_wait_reason(&mut self, reason: &WaitReason<'_>) {
+        self.last_error = reason.to_string();
+    }
 }
 
 impl QueueRecipient {
-    /// Whether it is held with a [`refused_copy_reason`], or has just been released from such a hold.
+    /// Holds it for these causes. Without any, it stays as it is.
+    pub fn hold(&mut self, causes: impl IntoIterator<Item = HoldCause>) {
+        let reason = WaitReason::held(causes);
+        if !reason.is_empty() {
+            self.class = QueueClass::Held;
+            self.set_wait_reason(&reason);
+        }
+    }
+
+    /// The enhanced status code of the last attempt's failure.
+    pub fn status(&self) -> Option<EnhancedStatus> {
+        EnhancedStatus::find(self.wait_reason().failure()?.text)
+    }
+
+    /// Whether its mailbox is here and was full at the last attempt. RFC 3463 3.3: X.2.2, "Mailbox full".
+    pub fn is_over_quota(&self) -> bool {
+        let is_own = || self.wait_reason().failure().is_some_and(|failure| failure.reply.is_none());
+        self.class == QueueClass::Local && self.status() == Some(EnhancedStatus::new(4, 2, 2)) && is_own()
+    }
+
+    /// Whether it is held only as a [`HoldCause::RefusedCopy`], or has just been released from such a hold.
     pub fn is_refused_copy(&self) -> bool {
-        self.last_error.starts_with(REFUSED_PREFIX)
+        matches!(self.wait_reason().holds(), [HoldCause::RefusedCopy(_)])
     }
 
     /// The account whose sending limit caused the hold, if one did.
     pub fn limited_account(&self) -> Option<Address> {
-        self.last_error.strip_prefix(PREFIX)?.rsplit_once(" (")?.0.parse().ok()
+        self.wait_reason().limited_account()?.parse().ok()
     }
 }
 

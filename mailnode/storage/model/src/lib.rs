@@ -39,6 +39,7 @@ mod query;
 mod queue_flow;
 mod queue_origin;
 pub mod recall;
+#[expect(clippy::disallowed_fields, reason = "the derived serialisation reads every field")]
 mod records;
 mod remote;
 mod reports;
@@ -54,13 +55,15 @@ pub mod uids;
 use quorumail_message::Address;
 pub use quorumail_message::MailParameters;
 pub use quorumail_types::{
-    BodyId, CommandId, DkimAlgorithm, DkimKey, Flag, Flags, FolderId, Founding, HoldReason, ListId, ListPart,
-    MAX_SHARES, MailboxId, ModSeq, MoveId, PartitionId, QueueId, Recall, Revision, Rights, Timestamp, Uid,
-    UidValidity, UnknownRight, UploadId, support,
+    AccountHold, AdminRefusal, AttemptFailure, BodyId, CommandId, DkimAlgorithm, DkimKey, Flag, Flags,
+    FolderId, Founding, HoldCause, HoldReason, LastingLoss, ListId, ListPart, MAX_SHARES, MailboxId, ModSeq,
+    MoveId, NotReady, PartitionId, QueueId, Recall, Revision, Rights, RuleHold, Timestamp, Uid, UidValidity,
+    UnknownRight, UploadId, WaitReason, support,
 };
 
 pub use auto_reply::AutoReply;
 pub use command::{Command, CommandError, TAGGED_COMMAND_FORMAT};
+pub use compat::{DEMOTED_REASON, FENCED_REASON, refused_copy_reason, sending_limit_reason};
 pub use credentials::{LoginHistory, MAX_RECORDED_LOGINS, PasswordChange, PasswordOverride};
 pub use desk::{
     MAX_COMMIT_BYTES, MAX_COMMIT_WRITES, MAX_PAGE_RECORDS, MAX_RECORD_BYTES, MAX_RECORD_KEY_BYTES,
@@ -73,7 +76,6 @@ pub use filter_policy::FilterPolicy;
 pub use flag_table::{FlagRun, FlagTable, MAX_UID_RANGES, StoredRanges, UidRange};
 pub use folder_marks::{FolderCounts, FolderMarks};
 pub use greylist::GreylistEntry;
-pub use held::{refused_copy_reason, sending_limit_reason};
 pub use history::{BodyHash, HashedBody, HistoryStep, MAX_HASHED_BODIES, MAX_RESERVED_IDS, ReservedId};
 pub use keep::{KEPT_FOLDER, keep_millis, kept_copy_kind};
 pub use legacy::COMMAND_FORMAT;
@@ -123,6 +125,6 @@ pub use security::{
 };
 pub use shared_body::{ContentHash, SharedBody};
 pub use sharing::{AclChange, AclEntry, MAX_ACL_ENTRIES, MAX_FOLDER_ACL_ENTRIES, Share, StoredAcl};
-pub use takeover::{DEMOTED_REASON, FENCED_REASON, TakeOverStep};
+pub use takeover::TakeOverStep;
 pub use threads::ReplyLink;
 pub use uids::FolderUids;

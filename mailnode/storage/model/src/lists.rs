@@ -28,7 +28,7 @@ pub struct ListPost {
 
 impl ListPost {
     /// The reason for holding mail that the cluster's predecessor was sending. It is part of the replicated state.
-    pub const FAILOVER_HOLD: &'static str = "held after a failover: the previous cluster may have sent it";
+    pub const FAILOVER_HOLD: &'static str = crate::HoldCause::TAKEOVER_TEXT;
 
     /// Whether it is discarded if no moderator decides. A post that a failover has held is not: it had been accepted
     /// for distribution, and no moderator was notified.

@@ -138,7 +138,7 @@ pub enum Refusal {
     #[error("{0}")]
     Conflict(String),
     /// The mailbox is full.
-    #[error("the mailbox is over its quota")]
+    #[error("{}", crate::AdminRefusal::OverQuota.text())]
     OverQuota,
     /// Chunks of the upload are missing; it may be tried again with a new one. Not remembered.
     #[error("the upload is incomplete")]

@@ -363,15 +363,8 @@ pub struct QueueRecipient {
     pub attempts: u32,
     /// Not before this instant.
     pub next_attempt: Timestamp,
-    /// The last answer or error; no secrets, at most 1,000 characters. Empty: none yet.
+    /// An encoded [`WaitReason`](crate::WaitReason); no secrets, and at most 1,000 characters of a failure.
     pub last_error: String,
-}
-
-impl QueueRecipient {
-    /// Whether its mailbox is here and was full at the last attempt. RFC 3463 3.3: X.2.2, "Mailbox full".
-    pub fn is_over_quota(&self) -> bool {
-        self.class == QueueClass::Local && self.last_error.starts_with("4.2.2 ")
-    }
 }
 
 /// A message that was accepted and waits for delivery to its recipients.

@@ -2,11 +2,6 @@
 
 use crate::{MailboxId, MoveId, PartitionId, Refusal};
 
-/// The readiness of a node starts with this while its cluster is demoted.
-pub const DEMOTED_REASON: &str = "demoted:";
-/// The same once another cluster has taken over.
-pub const FENCED_REASON: &str = "fenced:";
-
 const SEALED: &str = "the cluster is demoted and accepts no changes";
 
 /// A step of [`Operation::TakeOver`](crate::Operation::TakeOver), in the order in which they are applied. Each may be

@@ -5,6 +5,7 @@
 //! Bounded in time and memory, whatever the server answers. It leaves nothing in the mailbox. RFC 5321 (SMTP), RFC 6409 (submission),
 //! RFC 3501 and RFC 9051 (IMAP).
 
+mod failure_text;
 mod outcome;
 
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
@@ -79,22 +80,13 @@ impl fmt::Display for Way {
 
 /// Why a probe failed: one way or both.
 #[derive(Debug, thiserror::Error)]
-#[error("{}", told(.0))]
+#[error("{}", failure_text::encode(.0))]
 pub struct Failed(pub Vec<(Way, ProbeError)>);
 
 impl Failed {
     /// Which ways.
     pub fn ways(&self) -> Vec<Way> {
         self.0.iter().map(|(way, _)| *way).collect()
-    }
-}
-
-/// The same is told once.
-fn told(errors: &[(Way, ProbeError)]) -> String {
-    let words: Vec<_> = errors.iter().map(|(way, error)| (way, error.to_string())).collect();
-    match words.as_slice() {
-        [(one, why), (other, same)] if why == same => format!("{one} and {other}: {why}"),
-        words => words.iter().map(|(way, why)| format!("{way}: {why}")).collect::<Vec<_>>().join("; "),
     }
 }
 
@@ -121,7 +113,7 @@ pub enum ProbeError {
         reason: String,
     },
     /// IMAP.
-    #[error("IMAP at {host}: {source}")]
+    #[error("{}{host}: {source}", failure_text::IMAP_MARK)]
     Imap {
         /// Which host.
         host: String,

@@ -23,7 +23,7 @@ use quorumail_desk::{
     },
     production::{Check, Evidence, advice, checks},
 };
-use quorumail_proto::admin::{ClusterStatus, NodeProblem, NodeReport};
+use quorumail_proto::admin::{ClusterStatus, NodeReport};
 use quorumail_report::{Moment, Scope, glance, prometheus::Prometheus};
 use serde::Serialize;
 
@@ -149,8 +149,13 @@ struct Fault {
 impl Fault {
     fn of_node(node: u64, all: &NodeProblems) -> Vec<Self> {
         let own = all.reported.iter().filter(|problem| problem.node == node).cloned();
-        own.map(|NodeProblem { kind, peer, group, message, .. }| Self { kind, peer, group, message })
-            .collect()
+        own.map(|one| Self {
+            kind: one.kind_name().to_owned(),
+            peer: one.peer,
+            group: one.group,
+            message: one.message,
+        })
+        .collect()
     }
 }
 
@@ -403,13 +408,14 @@ fn facts(
         .into_iter()
         .map(|report| {
             let status = report.status.unwrap_or_default();
+            let reason = status.not_ready().to_string();
             let health = status.health.unwrap_or_default();
             Node {
                 node: report.node,
                 address: report.address,
                 reachable: report.reachable,
                 ready: status.ready,
-                reason: status.reason,
+                reason,
                 version: status.version,
                 max_format_level: status.max_level,
                 leads: leads(report.node),

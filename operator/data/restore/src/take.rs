@@ -20,6 +20,7 @@ use quorumail_proto::admin::{
     BackupGroupProgress, BackupGroupRequest, BackupRepository, S3Location, backup_repository,
 };
 use quorumail_store::Timestamp;
+use quorumail_types::ProblemKind;
 use tokio::time::{Instant, timeout};
 
 use crate::plan::{MAX_ATTEMPTS, NoReplica, Replicas, Schedule, replicas};
@@ -34,8 +35,6 @@ const PAUSE: Duration = Duration::from_secs(2);
 const MAX_MOVE_ROUNDS: usize = 20;
 /// The time limit for releasing the lease, which otherwise expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The kind of problem that a node reports for a stopped replica.
-const STOPPED_PARTITION: &str = "stopped_partition";
 
 /// How a backup is made.
 #[derive(Debug, Clone)]
@@ -377,7 +376,9 @@ impl Copier<'_> {
         let problems = self.admin.node_problems(&status).await.reported;
         let has_stopped = |node: &u64| {
             let mut own = problems.iter().filter(|problem| problem.node == *node);
-            own.any(|problem| problem.kind == STOPPED_PARTITION && problem.group == Some(group))
+            own.any(|problem| {
+                problem.problem_kind() == ProblemKind::StoppedPartition && problem.group == Some(group)
+            })
         };
         let all = replicas(&status).unwrap_or_default();
         all.iter().any(|held| held.group == group && held.nodes.iter().all(has_stopped))

@@ -2,6 +2,7 @@
 
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_proto::admin::{ImportItemsRequest, ItemChange, ItemCollection, ItemResult};
+use quorumail_types::LastingLoss;
 use quorumail_types::size::rounded_down;
 
 /// The most items in one request. Both bounds are below those of `collections.proto`.
@@ -25,10 +26,7 @@ pub async fn send(
         let changes: Vec<ItemChange> = left.iter().take(BATCH_ITEMS).take_while(fits).cloned().collect();
         if changes.is_empty() {
             results.push(ItemResult {
-                problem: format!(
-                    "it has {}, over the limit of 4 MiB",
-                    rounded_down(first.content.len() as u64)
-                ),
+                problem: LastingLoss::ItemOverLimit.naming(rounded_down(first.content.len() as u64)),
                 ..ItemResult::default()
             });
             continue;

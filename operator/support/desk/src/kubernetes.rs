@@ -280,11 +280,12 @@ pub fn probe_from_status(domain: &MailDomain) -> Option<ProbeResult> {
 
 /// The components that the message of a failed probe names.
 pub fn components(message: &str) -> Vec<Component> {
-    if message.contains("IMAP at ") && !message.contains("over SMTP") {
-        return vec![Component::Reading];
+    let mut failed = quorumail_probe::Failed::decode(message);
+    if failed.is_empty() {
+        failed = Way::ALL.map(|way| (way, false)).to_vec();
     }
-    let named: Vec<Way> = Way::ALL.into_iter().filter(|way| message.contains(&way.to_string())).collect();
-    if named.is_empty() { Way::ALL.to_vec() } else { named }.into_iter().map(Into::into).collect()
+    let component = |(way, is_imap): (Way, bool)| if is_imap { Component::Reading } else { way.into() };
+    failed.into_iter().map(component).collect::<std::collections::BTreeSet<_>>().into_iter().collect()
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::{
 use jiff::{SignedDuration, Timestamp};
 use quorumail_client::admin::hold_reason;
 use quorumail_proto::admin::{ListQuarantinedRequest, ListRuleHeldResponse, QuarantineReason, RuleHeldEntry};
-use quorumail_types::HoldReason;
+use quorumail_types::{HoldCause, HoldReason, RuleHold, WaitReason};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -38,23 +38,27 @@ const MAX_PAUSE: Duration = Duration::from_secs(60);
 pub async fn queued(desk: &Desk) -> Result<ListRuleHeldResponse, DeskError> {
     let mut listed = desk.admin.list_rule_held().await?;
     listed.entries.retain(|entry| {
-        desk.covers(&entry.account) || entry.reasons.iter().all(|reason| is_own_rule(&desk.scope, reason))
+        desk.scope == Scope::Cluster
+            || desk.covers(&entry.account)
+            || reasons(entry).all(|reason| reason.rule().is_some_and(|rule| is_own(&desk.scope, rule)))
     });
     Ok(listed)
 }
 
 /// Whether this desk's Admins may release the entry. A tenant must not get around the cluster's rules and limits, so
-/// the only reason must be a `quarantine` action of its own, whose text is just the rule's name.
+/// the only reason must be a `quarantine` action of its own.
 pub fn may_release(scope: &Scope, entry: &RuleHeldEntry) -> bool {
-    *scope == Scope::Cluster
-        || entry.reasons.iter().all(|reason| is_own_rule(scope, reason) && reason.split(' ').count() == 2)
+    let is_own_quarantine = |reason: WaitReason<'_>| matches!(reason.holds(), [HoldCause::Rule(rule, RuleHold::Quarantine)] if is_own(scope, rule));
+    *scope == Scope::Cluster || reasons(entry).all(is_own_quarantine)
 }
 
-fn is_own_rule(scope: &Scope, reason: &str) -> bool {
-    match scope {
-        Scope::Cluster => true,
-        Scope::Tenant(namespace) => reason.starts_with(&HoldReason::rule_text(&format!("{namespace}/"))),
-    }
+fn reasons(entry: &RuleHeldEntry) -> impl Iterator<Item = WaitReason<'_>> {
+    entry.reasons.iter().map(|reason| WaitReason::decode(reason))
+}
+
+/// Whether the rule with this name is a tenant's own.
+fn is_own(scope: &Scope, rule: &str) -> bool {
+    matches!((scope, rule.split_once('/')), (Scope::Tenant(own), Some((namespace, _))) if own == namespace)
 }
 
 /// Whether a rule may hold queued mail of this account or envelope sender.
@@ -182,6 +186,7 @@ mod tests {
             (vec!["rule club/own/review", "rule mail/all/secrets"], false),
             (vec!["rule club/own/review; sending limit exceeded by a@club.example"], false),
             (vec!["rule club/own/leak copies to an address outside its namespace"], false),
+            (vec!["rule club/own/review;rule"], false),
             (vec!["rule clubhouse/own/review"], false),
         ] {
             let entry = message!(RuleHeldEntry { reasons: reasons.into_iter().map(String::from).collect() });

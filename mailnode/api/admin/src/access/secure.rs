@@ -14,7 +14,9 @@ use quorumail_access::{
 };
 use quorumail_calendars::Audience;
 use quorumail_proto::admin::SecureAccountResponse;
-use quorumail_store::{AclChange, MailboxRecord, Op, Rights, mailbox_data::AUTO_REPLY_ENABLED_KEY};
+use quorumail_store::{
+    AclChange, HoldCause, MailboxRecord, Op, Rights, mailbox_data::AUTO_REPLY_ENABLED_KEY,
+};
 
 use crate::{TIMEOUT, queue};
 
@@ -22,7 +24,6 @@ use crate::{TIMEOUT, queue};
 const SESSION_END_DELAY: Duration = Duration::from_secs(2);
 /// ACL entries that are revoked at a time.
 const CONCURRENT_REVOCATIONS: usize = 32;
-const HOLD_REASON: &str = "the account was secured";
 
 /// The settings that a step switched off, in words.
 type StepResult = Result<Vec<String>, Box<dyn Error + Send + Sync>>;
@@ -68,7 +69,7 @@ async fn run_steps(groups: &Arc<Groups>, account: &MailboxRecord, report: &mut S
             Err(error) => report.failures.push(format!("failed to {step}: {error}")),
         }
     }
-    match queue::hold_outgoing(groups, account, HOLD_REASON).await {
+    match queue::hold_outgoing(groups, account, &HoldCause::Secured).await {
         Ok(held) => report.held += held,
         Err(status) => {
             report.failures.push(format!("failed to hold the outgoing mail: {}", status.message()))

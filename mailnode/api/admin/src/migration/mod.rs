@@ -47,7 +47,7 @@ impl MigrationService {
 
     async fn target(&self, name: &str) -> Result<Target, Status> {
         if self.groups.consensus.level() < ACCOUNTS_LEVEL {
-            return Err(Status::unavailable("a migration needs every mailnode to run this version"));
+            return Err(Status::unavailable(quorumail_store::AdminRefusal::TooOldToMigrate.text()));
         }
         let record = mailbox::target(&self.groups, name).await?;
         if self.groups.directory().mailbox(record.id).is_none() {

@@ -7,6 +7,7 @@ use quorumail_access::{
     support,
 };
 use quorumail_proto::admin::{MergeSettingRequest, merge_setting_request::Kind};
+use quorumail_store::LastingLoss;
 use quorumail_store::{AclChange, Op, Rights};
 use tonic::Status;
 
@@ -95,9 +96,7 @@ async fn rights(target: &Target, setting: &MergeSettingRequest) -> Result<(), St
         Some(user) if user.id == owner.id => return Ok(()),
         Some(user) if name != "anyone" && directory.may_share(owner, &user) => user,
         _ => {
-            return Err(Status::invalid_argument(
-                "there is no such user here; share with groups in the Mailbox's spec.shares",
-            ));
+            return Err(Status::invalid_argument(LastingLoss::UnknownUser.text()));
         }
     };
     let parse = |letters: &str| {

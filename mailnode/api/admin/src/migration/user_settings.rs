@@ -22,6 +22,7 @@ use quorumail_proto::{
     },
     message,
 };
+use quorumail_store::LastingLoss;
 use quorumail_store::{
     FolderInfo, Forwarding, MailSettings, MailboxRecord, RecordCondition, Resolution, Timestamp,
     mailbox_data::AUTO_REPLY_KEY,
@@ -36,8 +37,7 @@ use super::{
 use crate::{MAX_REQUEST, collections, mailbox_data::status, unreadable};
 
 const MAX_CHANGES: usize = 100;
-const SKIPPED_REDIRECTS: &str = "the script is active, but its rules do not forward, because this user may not; see \
-                                 allowUserForwarding and permissions.send";
+const SKIPPED_REDIRECTS: &str = LastingLoss::SkippedRedirects.text();
 
 /// The service of `user_settings.proto`.
 pub struct UserSettingsService {
@@ -316,9 +316,7 @@ impl User {
                 None => !support::forwarding_needs_approval(groups, record).await.map_err(status)?,
             };
             if !is_allowed || !record.permissions.send {
-                return Err(Status::failed_precondition(
-                    "this user may not forward mail; see allowUserForwarding and permissions.send",
-                ));
+                return Err(Status::failed_precondition(LastingLoss::MayNotForward.text()));
             }
             let to = addresses.iter().map(|text| self.forwarding_target(text)).collect::<Result<_, _>>()?;
             wanted = Some(Forwarding { to, keep_copy: copy == "keep" });

@@ -7,8 +7,8 @@ use quorumail_consensus::GroupId;
 use quorumail_events::{Action, Handled, Stored};
 use quorumail_message::Address;
 use quorumail_store::{
-    ACCOUNTS_LEVEL, CommandId, EntryWithOrigin, Flags, MailboxRecord, Op, OriginQuery, Query, QueueClass,
-    QueueEntry, QueueId, QueueOrigin, Quota, Refusal, Reply, TAGGED_LEVEL,
+    ACCOUNTS_LEVEL, CommandId, EntryWithOrigin, Flags, HoldCause, MailboxRecord, Op, OriginQuery, Query,
+    QueueClass, QueueEntry, QueueId, QueueOrigin, Quota, Refusal, Reply, TAGGED_LEVEL,
 };
 use tonic::Status;
 
@@ -93,11 +93,11 @@ impl<'a> SenderPages<'a> {
 pub(crate) async fn hold_outgoing(
     groups: &Groups,
     account: &MailboxRecord,
-    reason: &str,
+    cause: &HoldCause,
 ) -> Result<u32, Status> {
     // A partition that is unavailable must not leave the mail in the others unheld.
     let holds: Vec<_> =
-        groups.partitions().map(|group| hold_in(groups, group, account, reason).boxed()).collect();
+        groups.partitions().map(|group| hold_in(groups, group, account, cause).boxed()).collect();
     let counts: Vec<Result<u32, Status>> =
         futures::stream::iter(holds).buffer_unordered(AT_ONCE).collect().await;
     counts.into_iter().sum()
@@ -107,12 +107,11 @@ async fn hold_in(
     groups: &Groups,
     group: GroupId,
     account: &MailboxRecord,
-    reason: &str,
+    cause: &HoldCause,
 ) -> Result<u32, Status> {
     let (mut pages, mut count) = (SenderPages::new(groups, group, &account.address, false), 0);
     while let Some(page) = pages.next_page().await? {
-        let holds: Vec<_> =
-            page.into_iter().map(|found| hold(groups, group, found, reason).boxed()).collect();
+        let holds: Vec<_> = page.into_iter().map(|found| hold(groups, group, found, cause).boxed()).collect();
         let held: Vec<bool> = futures::stream::iter(holds).buffer_unordered(AT_ONCE).try_collect().await?;
         count += held.into_iter().map(u32::from).sum::<u32>();
     }
@@ -123,7 +122,7 @@ async fn hold(
     groups: &Groups,
     group: GroupId,
     (entry, origin): EntryWithOrigin,
-    reason: &str,
+    cause: &HoldCause,
 ) -> Result<bool, Status> {
     let is_incoming = origin.is_some_and(|origin| origin.kind.is_incoming());
     let (id, mut changed) = (entry.id, entry.recipients);
@@ -133,7 +132,7 @@ async fn hold(
     }
     let mut to = Vec::new();
     for recipient in &mut changed {
-        (recipient.class, recipient.last_error) = (QueueClass::Held, reason.to_owned());
+        recipient.hold([cause.clone()]);
         to.push(recipient.address.to_string());
     }
     let op = Op::UpdateQueue { id, done: Vec::new(), changed };
@@ -143,7 +142,7 @@ async fn hold(
         Err(CommandFailure::Refused(Refusal::NotFound(_))) => return Ok(false),
         Err(failure) => return Err(failed(failure)),
     }
-    Handled { id: id.to_string(), action: Action::Held, place: "queue", to, reason: reason.to_owned() }
+    Handled { id: id.to_string(), action: Action::Held, place: "queue", to, reason: cause.to_string() }
         .record();
     Ok(true)
 }

@@ -136,7 +136,7 @@ fn describe(groups: &Groups, partition: u32, (entry, origin): EntryWithOrigin) -
     let current = origin.as_ref().and_then(|origin| groups.directory().mailbox(origin.account?));
     let account = current.as_ref().map(|account| &account.address);
     let account = account.or(origin.as_ref().map(|origin| &origin.address));
-    let reasons: BTreeSet<String> = held_recipients(&entry).map(|to| to.last_error.clone()).collect();
+    let reasons: BTreeSet<String> = held_recipients(&entry).map(|to| to.wait_reason().to_string()).collect();
     let named = held_recipients(&entry).take(NAMED_RECIPIENTS).map(|to| to.address.to_string());
     message!(RuleHeldEntry {
         id: entry.id.to_string(),

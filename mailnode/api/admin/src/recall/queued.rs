@@ -8,7 +8,9 @@ use quorumail_proto::{
     admin::{MailCopy, MailSelection, SweepMailRequest, SweepMailResponse},
     message,
 };
-use quorumail_store::{Indicators, Op, Query, QueueClass, QueueEntry, Reply, meets_criteria};
+use quorumail_store::{
+    HoldCause, Indicators, Op, Query, QueueClass, QueueEntry, Reply, WaitReason, meets_criteria,
+};
 use tonic::Status;
 
 use super::{RecallService, criteria, period};
@@ -52,13 +54,15 @@ impl RecallService {
         else {
             return Err(Status::internal("the partition returned an unexpected response"));
         };
-        let mark = quorumail_store::Recall::new(&request.recall, None).encode();
+        let mark = WaitReason::held([HoldCause::Recall(request.recall.clone())]);
         let (is_partial, mut released, mut retained) = (entries.len() >= MAX_HELD as usize, 0, 0);
         for mut entry in entries {
             let mut changed = std::mem::take(&mut entry.recipients);
-            changed.retain(|recipient| recipient.class == QueueClass::Held && recipient.last_error == mark);
+            changed
+                .retain(|recipient| recipient.class == QueueClass::Held && recipient.wait_reason() == mark);
             for recipient in &mut changed {
-                (recipient.class, recipient.last_error) = (QueueClass::Remote, String::new());
+                recipient.class = QueueClass::Remote;
+                recipient.set_wait_reason(&WaitReason::default());
             }
             if changed.is_empty() {
                 continue;

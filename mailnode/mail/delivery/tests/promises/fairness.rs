@@ -128,7 +128,10 @@ async fn the_last_reply_stands_if_no_mx_takes_the_deferred_recipients() {
         let id = scene.world.enqueue(Some("alice@z.org"), &["a@x.org", "b@x.org"], now());
         until("the record", || scene.world.entry(id).unwrap().recipients.len() == 1).await;
         let left = scene.world.entry(id).unwrap().recipients.remove(0);
-        assert_eq!((left.address, left.attempts, left.last_error.as_str()), (address("a@x.org"), 1, error));
+        assert_eq!(
+            (&left.address, left.attempts, left.wait_reason().to_string().as_str()),
+            (&address("a@x.org"), 1, error)
+        );
         assert_eq!(scene.systems.sent.lock().len(), hosts);
     }
 }

@@ -54,6 +54,6 @@ async fn a_deferral_is_recorded_while_another_destination_takes_long() {
     scene.systems.gated.lock().insert("mx.silent.org".into());
     scene.systems.script("mx.x.org", [Remote::Says(451, "4.7.1 greylisted")]);
     let id = scene.world.enqueue(Some("alice@z.org"), &["bob@x.org", "eve@silent.org"], now());
-    let last_error = || scene.world.entry(id).unwrap().recipients.remove(0).last_error;
+    let last_error = || scene.world.entry(id).unwrap().recipients.remove(0).wait_reason().to_string();
     until("the record", || last_error() == "451 4.7.1 greylisted").await;
 }

@@ -51,7 +51,7 @@ async fn a_deferral_is_written_down() {
     let id = scene.world.enqueue(Some("alice@here.org"), &["bob@x.org"], started);
     until("the deferral", || scene.world.entry(id).unwrap().recipients[0].attempts == 1).await;
     let recipient = scene.world.entry(id).unwrap().recipients.remove(0);
-    assert_eq!(recipient.last_error, "451 4.7.1 greylisted");
+    assert_eq!(recipient.wait_reason().to_string(), "451 4.7.1 greylisted");
     let wait = recipient.next_attempt.0 - started;
     assert!((51_000..75_000).contains(&wait), "{wait}");
 }
@@ -148,7 +148,9 @@ async fn a_reply_is_not_hidden_by_hosts_that_cannot_be_reached() {
     let recipient = || scene.world.entry(id).unwrap().recipients.remove(0);
     for attempts in [1, 3] {
         until("an attempt", || recipient().attempts >= attempts).await;
-        assert!(recipient().last_error.ends_with("first (127.0.0.1): 554 5.7.1 on our block list"));
+        assert!(
+            recipient().wait_reason().to_string().ends_with("first (127.0.0.1): 554 5.7.1 on our block list")
+        );
     }
 }
 

@@ -128,7 +128,7 @@ async fn send(world: &World, recipient: &str, tls: TlsOption) -> String {
     world.edit(id, |entry| entry.parameters.tls = tls);
     until("an attempt", || world.entry(id).is_none_or(|entry| entry.recipients[0].attempts > 0)).await;
     match (world.entries.lock().remove(&(P1, id)), world.reports.lock().pop()) {
-        (Some((entry, _)), _) => entry.recipients[0].last_error.clone(),
+        (Some((entry, _)), _) => entry.recipients[0].wait_reason().to_string(),
         (None, Some((_, bounce))) => bounce,
         (None, None) => "delivered".into(),
     }

@@ -86,7 +86,7 @@ impl Providers {
 
 /// RFC 3463 3.3: X.2.2 is a full mailbox, which says nothing about its provider.
 fn is_deferred(recipient: &QueueRecipient) -> bool {
-    let is_full = recipient.last_error.split([' ', '-']).any(|word| word == "4.2.2");
+    let is_full = recipient.status().is_some_and(|status| status.is_mailbox_full());
     recipient.class == QueueClass::Remote && recipient.attempts > 0 && !is_full
 }
 

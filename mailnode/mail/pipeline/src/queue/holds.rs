@@ -6,14 +6,15 @@ use quorumail_access::groups;
 use quorumail_delivery::{Queue as _, Unavailable};
 use quorumail_message::Address;
 use quorumail_store::{
-    Directory, EntryWithOrigin, OriginKind, OriginQuery, PartitionId, QueueClass, QueueEntry, QueueOrigin,
+    AccountHold, Directory, EntryWithOrigin, HoldCause, OriginKind, OriginQuery, PartitionId, QueueClass,
+    QueueEntry, QueueOrigin,
 };
 
 use super::{DeliveryQueue, unavailable};
 use crate::{send_as::may_send_as, sending_limits::record_hold};
 
 /// Why the entry must not be delivered without an administrator's approval; `None` if it may be.
-pub fn hold_reason(directory: &Directory, entry: &QueueEntry, origin: &QueueOrigin) -> Option<String> {
+pub fn hold_cause(directory: &Directory, entry: &QueueEntry, origin: &QueueOrigin) -> Option<HoldCause> {
     if origin.is_approved {
         return None;
     }
@@ -21,24 +22,24 @@ pub fn hold_reason(directory: &Directory, entry: &QueueEntry, origin: &QueueOrig
     let Some(account) = origin.account.and_then(|id| directory.mailbox(id)) else {
         // The bounce of a forward would return the whole message to the next holder of the address.
         let is_held = is_submitted || directory.owner(&origin.address).is_some();
-        return is_held.then(|| format!("the account {} was deleted", origin.address));
+        return is_held.then(|| HoldCause::Account(origin.address.to_string(), AccountHold::Deleted));
     };
-    let address = &account.address;
+    let held = |hold| HoldCause::Account(account.address.to_string(), hold);
     if !is_submitted {
         None
     } else if account.suspended {
-        Some(format!("the account {address} is suspended"))
+        Some(held(AccountHold::Suspended))
     } else if !account.permissions.send {
-        Some(format!("the account {address} may not send mail"))
+        Some(held(AccountHold::MayNotSend))
     } else {
         let sender = entry.scheduled().and(entry.reverse_path.as_ref())?;
         (!may_send_as(directory, &account, sender))
-            .then(|| format!("the account {address} may no longer send as {sender}"))
+            .then(|| held(AccountHold::MayNotSendAs(sender.to_string())))
     }
 }
 
 impl DeliveryQueue {
-    /// Holds the entry if there is a [`hold_reason`], and returns it as it is then.
+    /// Holds the entry if there is a [`hold_cause`], and returns it as it is then.
     pub(super) async fn checked(
         &self,
         partition: PartitionId,
@@ -46,8 +47,8 @@ impl DeliveryQueue {
     ) -> Result<QueueEntry, Unavailable> {
         let directory = self.groups.directory();
         let reason = |entry: &QueueEntry| match &origin {
-            Some(origin) => hold_reason(&directory, entry, origin),
-            None => hold_reason(&directory, entry, &directory.infer_origin(entry)?),
+            Some(origin) => hold_cause(&directory, entry, origin),
+            None => hold_cause(&directory, entry, &directory.infer_origin(entry)?),
         };
         if reason(&entry).is_none() {
             return Ok(entry);
@@ -65,19 +66,18 @@ impl DeliveryQueue {
         partition: PartitionId,
         entry: &mut QueueEntry,
         classes: &[QueueClass],
-        reason: String,
+        cause: HoldCause,
     ) -> Result<(), Unavailable> {
         let mut held = Vec::new();
         for recipient in &mut entry.recipients {
             if classes.contains(&recipient.class) {
-                recipient.class = QueueClass::Held;
-                recipient.last_error.clone_from(&reason);
+                recipient.hold([cause.clone()]);
                 held.push(recipient.clone());
             }
         }
         if !held.is_empty() {
             self.update(partition, groups::random_command(), entry.id, Vec::new(), held).await?;
-            record_hold(entry.id, reason);
+            record_hold(entry.id, &cause);
         }
         Ok(())
     }

@@ -19,8 +19,8 @@ use quorumail_lists::{
 use quorumail_message::Address;
 use quorumail_screening::Assessment;
 use quorumail_store::{
-    CommandId, Directory, ListPart, ListRecord, MailboxRecord, OriginQuery, PartitionId, Query, QueueClass,
-    QueueEntry, QueueId, QueueRecipient, Reply, refused_copy_reason,
+    CommandId, Directory, HoldCause, ListPart, ListRecord, MailboxRecord, OriginQuery, PartitionId, Query,
+    QueueClass, QueueEntry, QueueId, QueueRecipient, Reply,
 };
 
 use super::{DeliveryQueue, unavailable};
@@ -201,18 +201,18 @@ impl DeliveryQueue {
         reason: &str,
     ) -> Result<(), LocalFailure> {
         let (partition, held) = self.held_beside(entry.id).await.map_err(retry)?;
-        let (to, last_error) = (&recipient.address, refused_copy_reason(reason));
+        let (to, cause) = (&recipient.address, HoldCause::refused_copy(reason));
         if held >= MAX_HELD {
             tracing::warn!(queue_id = %entry.id, %to, "the held queue is full; discarding a refused copy");
-            record(entry, to, Action::Deleted, "queue", format!("the held queue is full; {last_error}"));
+            record(entry, to, Action::Deleted, "queue", format!("the held queue is full; {cause}"));
             return Ok(());
         }
-        let held =
-            QueueRecipient { class: QueueClass::Held, last_error: last_error.clone(), ..recipient.clone() };
+        let mut held = recipient.clone();
+        held.hold([cause.clone()]);
         self.update(partition, groups::random_command(), entry.id, Vec::new(), vec![held])
             .await
             .map_err(retry)?;
-        record(entry, to, Action::Held, "queue", last_error);
+        record(entry, to, Action::Held, "queue", cause.to_string());
         Err(LocalFailure::Unavailable("held for an administrator".to_owned()))
     }
 

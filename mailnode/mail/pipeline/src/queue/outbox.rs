@@ -11,7 +11,9 @@ use quorumail_access::{
 use quorumail_events::Generated;
 use quorumail_message::{Address, headers};
 use quorumail_sieve::{HeaderEdits, Notification, vacation::ReplyHeader};
-use quorumail_store::{CommandId, Forwarding, MailboxRecord, OriginKind, QueueEntry, QueueId, QueueOrigin};
+use quorumail_store::{
+    CommandId, Forwarding, HoldCause, MailboxRecord, OriginKind, QueueEntry, QueueId, QueueOrigin,
+};
 
 use super::{DeliveryQueue, Restriction};
 use crate::{
@@ -95,7 +97,11 @@ impl Outbox<'_> {
     }
 
     /// Counts recipients against the mailbox's sending limit. Returns a reason if they exceed it.
-    async fn count(&self, recipients: usize, command: CommandId) -> Result<Option<String>, CommandFailure> {
+    async fn count(
+        &self,
+        recipients: usize,
+        command: CommandId,
+    ) -> Result<Option<HoldCause>, CommandFailure> {
         let Self { queue, mailbox, .. } = *self;
         let Some(limit) = sending_limits::limit_of(&queue.groups, mailbox, queue.recipients_per_hour) else {
             return Ok(None);
@@ -114,7 +120,7 @@ impl Outbox<'_> {
         if forwarding::taker_from(&self.queue.groups.directory(), owner, self.body, to, now).is_none() {
             report.failed("notify", "a local address does not exist or receives no mail");
         } else if let Some(reason) = self.count(1, command).await? {
-            report.skipped("notify", &reason);
+            report.skipped("notify", &reason.to_string());
         } else {
             let message = notification.compose(self.body, owner, &QueueId(command.0).to_string(), now.0);
             let from = notification.from.as_ref().map_or(owner, |(_, from)| from);

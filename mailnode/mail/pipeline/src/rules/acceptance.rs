@@ -5,7 +5,7 @@ use quorumail_access::groups;
 use quorumail_message::Address;
 use quorumail_quarantine::review::is_review_notice;
 use quorumail_sieve::RuleAction;
-use quorumail_store::{Directory, QueueId, Resolution};
+use quorumail_store::{Directory, HoldCause, QueueId, Resolution};
 
 use super::{
     Ruling, copies,
@@ -28,13 +28,13 @@ pub(crate) struct Applied {
     pub(super) others: Vec<Ruling>,
     pub(super) skipped: SkippedFooters,
     /// Why outgoing rules hold the message for all recipients.
-    hold: Option<String>,
+    hold: Option<HoldCause>,
     /// Whether the message must not be delivered directly.
     pub(crate) needs_queue: bool,
 }
 
 /// Why these rulings hold a message. The cluster's rules come first, because a tenant may override its own.
-pub(super) fn hold_reason<'a>(rulings: impl Iterator<Item = &'a Ruling>) -> Option<String> {
+pub(super) fn hold_reason<'a>(rulings: impl Iterator<Item = &'a Ruling>) -> Option<HoldCause> {
     rulings
         .filter(|ruling| ruling.stop().is_some())
         .min_by_key(|ruling| !is_stopped_by_cluster(ruling))?
@@ -45,11 +45,6 @@ fn is_stopped_by_cluster(ruling: &Ruling) -> bool {
     ruling.actions().any(|(rule, action)| {
         rule.is_cluster && matches!(action, RuleAction::Quarantine | RuleAction::Refuse(_))
     })
-}
-
-/// The reason of a recipient that may be held for two causes. A release ends both, so its reviewer must see both.
-pub(crate) fn both_reasons(first: Option<String>, second: Option<String>) -> Option<String> {
-    first.into_iter().chain(second).reduce(|first, second| format!("{first}; {second}"))
 }
 
 impl Applied {
@@ -66,14 +61,14 @@ impl Applied {
     }
 
     /// Why the message waits in the queue for this recipient.
-    pub(crate) fn hold(&self, to: &Address) -> Option<String> {
+    pub(crate) fn holds(&self, to: &Address) -> Vec<HoldCause> {
         let incoming = self.others.iter().find(|ruling| ruling.case.recipient == *to);
-        both_reasons(self.hold.clone(), incoming.and_then(Ruling::reason))
+        self.hold.iter().cloned().chain(incoming.and_then(Ruling::reason)).collect()
     }
 
     pub(crate) fn record_holds(&self, id: QueueId) {
         for reason in self.hold.iter().cloned().chain(self.others.iter().filter_map(Ruling::reason)) {
-            record_hold(id, reason);
+            record_hold(id, &reason);
         }
     }
 

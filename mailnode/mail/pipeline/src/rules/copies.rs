@@ -17,7 +17,7 @@ use quorumail_screening::{
 };
 use quorumail_sieve::RuleAction;
 use quorumail_store::{
-    CommandId, Directory, HoldReason, Op, QueueClass, QueueEntry, QueueId, QueueRecipient, Refusal,
+    CommandId, Directory, HoldCause, Op, QueueClass, QueueEntry, QueueId, QueueRecipient, Refusal, RuleHold,
 };
 
 use super::Ruling;
@@ -33,7 +33,7 @@ pub(super) struct RuleCopy {
     /// The first rule that asks for it.
     rule: String,
     /// Why it waits for an administrator.
-    pub(super) hold: Option<String>,
+    pub(super) hold: Option<HoldCause>,
     /// The envelope recipients for which a rule asked for it.
     recipients: Vec<Address>,
 }
@@ -82,7 +82,7 @@ pub(super) fn of<'a>(directory: &Directory, rulings: impl IntoIterator<Item = &'
             // It would get around the cluster's outgoing rules and sending limits.
             let hold = (!rule.is_cluster
                 && !directory.share_namespace(to.domain(), ruling.case.owner.domain()))
-            .then(|| HoldReason::rule_text(&rule.name) + " copies to an address outside its namespace");
+            .then(|| HoldCause::Rule(rule.name.clone(), RuleHold::CopyOutsideNamespace));
             // A tenant must not get the cluster's copies by claiming the domain of their target.
             let is_claimed = rule.is_cluster && directory.is_unverified(to.domain());
             let class = if is_claimed { QueueClass::Remote } else { directory.queue_class(to, None) };
@@ -112,29 +112,32 @@ pub(super) async fn enqueue(
     message: &Bytes,
 ) -> Result<(), CommandFailure> {
     for RuleCopy { to, class, rule, mut hold, recipients } in copies {
-        let command = derive(CommandId(0), &format!("rule copy {key} {} {class:?} {hold:?}", to.key()));
+        // Nodes of older versions must derive the same id.
+        let text = hold.as_ref().map(HoldCause::to_string);
+        let command = derive(CommandId(0), &format!("rule copy {key} {} {class:?} {text:?}", to.key()));
         let (id, now, assessment) = (QueueId(command.0), groups::now(), Assessment::of_message(message));
         if class == QueueClass::Remote
             && (assessment.malware.is_some() || assessment.blocked_attachment.is_some())
         {
-            hold =
-                Some(HoldReason::rule_text(&rule) + " copies a message with malware or a blocked attachment");
+            hold = Some(HoldCause::Rule(rule.clone(), RuleHold::DangerousCopy));
         }
         let sender = sender.map(Address::to_string).unwrap_or_default();
         let mut top = assessment.to_header() + &mark(&to);
         top += &format!("{LOOP_FIELD}: {}\r\nX-Envelope-From: <{sender}>\r\n", token(&to));
         top.extend(recipients.iter().map(|recipient| format!("X-Envelope-To: <{recipient}>\r\n")));
         let body = headers::prepend(&top, &without_assessment(message));
+        let mut recipient = QueueRecipient {
+            address: to.clone(),
+            class,
+            attempts: 0,
+            next_attempt: now,
+            last_error: String::new(),
+        };
+        recipient.hold(hold.clone());
         let entry = QueueEntry {
             id,
             reverse_path: None,
-            recipients: vec![QueueRecipient {
-                address: to.clone(),
-                class: if hold.is_some() { QueueClass::Held } else { class },
-                attempts: 0,
-                next_attempt: now,
-                last_error: hold.clone().unwrap_or_default(),
-            }],
+            recipients: vec![recipient],
             arrived: now,
             size: u32::try_from(body.len()).unwrap_or(u32::MAX),
             eight_bit: !body.is_ascii(),
@@ -154,7 +157,7 @@ pub(super) async fn enqueue(
         }
         .record();
         if let Some(reason) = hold {
-            record_hold(id, reason);
+            record_hold(id, &reason);
             quorumail_quarantine::review::count_hold(message);
         }
     }

@@ -77,7 +77,8 @@ fn trace_fields(is_submitted: bool) -> String {
 fn outcome(directory: &Directory, applied: &Applied, user: Option<&Address>, to: &Address) -> String {
     let [outgoing, incoming] = [&applied.outgoing, &applied.mailboxes]
         .map(|all| all.iter().find(|ruling| ruling.case.recipient == *to));
-    if let Some(reason) = applied.hold(to) {
+    let reason = quorumail_store::WaitReason::held(applied.holds(to));
+    if !reason.is_empty() {
         return format!("held in the queue: {reason}");
     }
     if let Some(reason) = incoming.and_then(Ruling::reason) {

@@ -14,7 +14,7 @@ mod sets;
 
 pub use self::sets::covering_rules;
 pub(crate) use self::{
-    acceptance::{Applied, both_reasons},
+    acceptance::Applied,
     copies::is_copy,
     queued::{on_delivery, on_forward, refused_targets, was_accepted_as},
     ruling::Ruling,

@@ -8,7 +8,7 @@ use quorumail_store::{MailboxRecord, QueueClass, QueueEntry, QueueId, QueueOrigi
 
 use super::{
     Ruling,
-    acceptance::{both_reasons, hold_reason},
+    acceptance::hold_reason,
     copies,
     ruling::{self, Stop},
     sets::Case,
@@ -118,10 +118,12 @@ pub(crate) async fn on_forward(
     for recipient in &mut entry.recipients {
         let reason = hold_reason(rulings.iter().filter(|ruling| ruling.case.recipient == recipient.address));
         if let Some(reason) = reason {
-            let earlier = (recipient.class == QueueClass::Held).then(|| recipient.last_error.clone());
-            recipient.class = QueueClass::Held;
-            recipient.last_error = both_reasons(Some(reason.clone()), earlier).unwrap_or_default();
-            record_hold(entry.id, reason);
+            record_hold(entry.id, &reason);
+            let mut causes = vec![reason];
+            if recipient.class == QueueClass::Held {
+                causes.extend_from_slice(recipient.wait_reason().holds());
+            }
+            recipient.hold(causes);
         }
     }
     Ok(())

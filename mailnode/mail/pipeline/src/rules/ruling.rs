@@ -12,7 +12,7 @@ use quorumail_events::Filtered;
 use quorumail_message::{Address, headers};
 use quorumail_screening::attachments::BlockedTypes;
 use quorumail_sieve::{RuleAction, RuleRunner};
-use quorumail_store::{HoldReason, QueueId};
+use quorumail_store::{HoldCause, QueueId, RuleHold};
 use quorumail_text::Footers;
 
 use super::{
@@ -152,15 +152,15 @@ impl Ruling {
     }
 
     /// The [`Ruling::stop`] with the name of its rule, for the queue and the quarantine.
-    pub(super) fn reason(&self) -> Option<String> {
+    pub(super) fn reason(&self) -> Option<HoldCause> {
         let (stop, name) =
             self.enforced().filter_map(|(rule, finding)| Some((stop_of(finding)?, &rule.name))).max()?;
-        let rule = HoldReason::rule_text(name);
-        Some(match stop {
-            Stop::Quarantine => rule,
-            Stop::Failure(error) => format!("{rule} failed: {error}"),
-            Stop::Refusal(text) => format!("{rule} refuses it: {text}"),
-        })
+        let hold = match stop {
+            Stop::Quarantine => RuleHold::Quarantine,
+            Stop::Failure(error) => RuleHold::Failure(error.to_owned()),
+            Stop::Refusal(text) => RuleHold::Refusal(text.to_owned()),
+        };
+        Some(HoldCause::Rule(name.clone(), hold))
     }
 
     /// The first relay that a rule chooses.
@@ -174,7 +174,7 @@ impl Ruling {
     /// Quarantines the message if a rule stops it.
     pub(crate) fn tighten(&self, decision: &mut Decision) {
         if let Some(reason) = self.reason() {
-            decision.hold_by_rule(reason);
+            decision.hold_by_rule(reason.to_string());
         }
     }
 

@@ -96,7 +96,9 @@ impl Redirects for SieveRedirects {
         let Some(limit) = sending_limits::limit_of(&self.groups, mailbox, self.recipients_per_hour) else {
             return Ok(None);
         };
-        sending_limits::count(&self.groups, mailbox, targets, limit, derive(release, "count"), true).await
+        let count =
+            sending_limits::count(&self.groups, mailbox, targets, limit, derive(release, "count"), true);
+        Ok(count.await?.map(|cause| cause.to_string()))
     }
 }
 

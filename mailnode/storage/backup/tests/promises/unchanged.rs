@@ -16,7 +16,7 @@ fn large_node() -> Node {
     let mut node = Node::with_mail_at(HISTORY_LEVEL);
     for number in 0..ENTRIES {
         let Op::Enqueue(mut entry) = enqueue(u128::from(number) + 2) else { panic!("another command") };
-        entry.recipients[0].last_error = "x".repeat(2_000);
+        entry.recipients[0].set_wait_reason(&quorumail_store::WaitReason::decode(&"x".repeat(2_000)));
         node.run(GROUP, Op::Enqueue(entry), format!("Subject: {number}\r\n\r\n").as_bytes());
         if number.is_multiple_of(500) {
             node.index += 20_000;

@@ -473,9 +473,7 @@ impl Round<'_> {
                 Ok(())
             }
             None | Some(Decision::Pending) => {
-                let text =
-                    format!("{subject} awaits approval at the support desk {}{meanwhile}", desk.spec.address);
-                Err(Observed::no(kind::READY, reason::AWAITING_APPROVAL, text))
+                Err(super::awaited_desk::condition(subject, &desk.spec.address, meanwhile))
             }
             Some(Decision::Refused(how)) => {
                 let text =

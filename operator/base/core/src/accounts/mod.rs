@@ -1,5 +1,6 @@
 //! Plans the directory of one MailCluster from its MailDomains, Mailboxes and MailingLists. No I/O.
 
+pub mod awaited_desk;
 pub mod change;
 pub mod gate;
 pub mod list_rights;

@@ -13,6 +13,7 @@ use quorumail_crds::{
     condition::{Observed, kind, reason},
 };
 use quorumail_proto::admin::{ListQueueRequest, QueueClass};
+use quorumail_types::WaitReason;
 
 use super::cluster_checks;
 use crate::{mailcluster::update::shortened, runtime::context::Context};
@@ -78,7 +79,12 @@ async fn queue_errors(context: &Context, cluster: &MailCluster) -> Option<Vec<St
         ListQueueRequest { class: QueueClass::Remote.into(), limit: MAX_ENTRIES, id: String::new() };
     let entries = connection.admin.list_queue(request).await.ok()?;
     let recipients = entries.into_iter().flat_map(|entry| entry.recipients);
-    Some(recipients.filter(|to| to.class() == QueueClass::Remote).map(|to| to.last_error).collect())
+    Some(
+        recipients
+            .filter(|to| to.class() == QueueClass::Remote)
+            .map(|to| to.wait_reason().to_string())
+            .collect(),
+    )
 }
 
 /// `lookups` has each relay's host with the result of [`has_address`].
@@ -89,11 +95,9 @@ fn condition(lookups: &[(&str, Option<bool>)], queue_errors: Option<&[String]>) 
             format!("relay {host} has no address in DNS, so its mail stays queued: correct it in spec.smtp");
         return Observed::no(kind::RELAY_READY, reason::HOST_NOT_FOUND, text);
     }
-    // A failed connection or login reads `4.7.8 HOST (ADDRESS): ...`. A refusal of one message names no host.
     let names_relay = |error: &&String| {
-        error
-            .split_once(" (")
-            .is_some_and(|(start, _)| lookups.iter().any(|one| start.ends_with(&format!(" {}", one.0))))
+        let host = WaitReason::decode(error).failure().and_then(|failure| failure.host);
+        lookups.iter().any(|one| Some(one.0) == host)
     };
     if let Some(error) = queue_errors.into_iter().flatten().find(names_relay) {
         let text = format!(
@@ -135,6 +139,7 @@ mod tests {
             (Some(true), login, Some(false), reason::CONNECTION_FAILED),
             (None, "4.4.1 relay.test (192.0.2.1): cannot connect", Some(false), reason::CONNECTION_FAILED),
             (Some(true), "4.4.1 mx.relay.test (192.0.2.2): cannot connect", Some(true), reason::HOST_FOUND),
+            (Some(true), "451 4.7.1 ask relay.test (the help desk)", Some(true), reason::HOST_FOUND),
             (Some(true), "452 4.2.2 mailbox full (try later)", Some(true), reason::HOST_FOUND),
         ] {
             let observed =

@@ -11,6 +11,7 @@ use quorumail_crds::{
     condition::{Observed, find, kind, reason},
 };
 use quorumail_proto::admin::ClusterStatus;
+use quorumail_types::NotReady;
 
 use super::status;
 
@@ -20,8 +21,6 @@ pub(super) const FILE: &str = "cluster-uid";
 pub(super) const AWAITS_SOURCE_FILE: &str = "awaits-source";
 /// The annotation of claims.
 pub(super) const ANNOTATION: &str = "quorumail.io/cluster-uid";
-/// How the readiness of a closed mailnode starts.
-const CLOSED_PREFIX: &str = "empty volumes:";
 
 /// The places where a cluster UID may be found, in order of precedence.
 #[derive(Debug, Default)]
@@ -62,7 +61,7 @@ pub(super) fn is_of_predecessor(object: &impl Resource, cluster: &MailCluster) -
 pub(super) fn closed(cluster: &MailCluster, uid: Option<&str>, reported: &ClusterStatus) -> Option<Observed> {
     let nodes = || reported.nodes.iter().filter_map(|node| node.status.as_ref());
     let no = |reason, text: String| Some(Observed::no(kind::READY, reason, text));
-    match (uid, nodes().any(|node| node.reason.starts_with(CLOSED_PREFIX))) {
+    match (uid, nodes().any(|node| matches!(node.not_ready(), NotReady::EmptyVolumes(_)))) {
         (Some(uid), true) if reported.cluster.is_empty() => no(
             reason::VOLUMES_EMPTY,
             format!(

@@ -28,6 +28,7 @@ mod plan;
 pub mod pod;
 mod pod_causes;
 mod pod_template;
+mod pod_trouble;
 mod predecessor;
 mod removal;
 mod report;

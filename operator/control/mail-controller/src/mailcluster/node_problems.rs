@@ -49,7 +49,7 @@ fn amend(status: &mut MailClusterStatus, cluster: &MailCluster, problems: &[Node
         }
         let peer = problem.peer.map(|peer| format!(" to {name}-{peer}")).unwrap_or_default();
         let group = problem.group.map(|group| format!(" in group {group}")).unwrap_or_default();
-        format!("{name}-{} ({}{peer}{group})", problem.node, problem.kind.replace('_', " "))
+        format!("{name}-{} ({}{peer}{group})", problem.node, problem.kind_name().replace('_', " "))
     };
     let named: Vec<String> = problems.iter().take(MAX_NAMED).map(describe).collect();
     let text = format!("mailnodes report problems, see `quorumail status`: {}", named.join(", "));

@@ -6,7 +6,10 @@ use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::ResourceExt as _;
 use quorumail_crds::{Span, mailcluster::update::UpdateExtension};
 
-use super::update::{MAILNODE, Step};
+use super::{
+    pod_trouble,
+    update::{MAILNODE, Step},
+};
 
 /// The default time for which a new pod must be ready before it counts as healthy. A crash-looping pod is ready in
 /// between.
@@ -47,7 +50,7 @@ pub(super) fn delay_shutdown(set: &mut StatefulSet, update: Option<&UpdateExtens
 /// condition, so an update waits for them anyway.
 pub(super) fn name_readiness_gate(mut step: Step, pods: &[Pod]) -> Step {
     if let Step::Wait { message, .. } | Step::RollBack(message) | Step::Stuck(message) = &mut step {
-        let pod = pods.iter().find(|pod| message.starts_with(&format!("pod {} ", pod.name_any())));
+        let pod = pods.iter().find(|pod| pod_trouble::pod_of(message) == Some(&pod.name_any()));
         if let Some(gate) = pod.and_then(unmet_gate) {
             *message = format!("{message}; its readiness gate {gate} is not met");
         }

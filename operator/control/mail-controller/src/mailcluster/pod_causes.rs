@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::ResourceExt as _;
 
-use super::{hosts, update::PodSeen};
+use super::{hosts, pod_trouble, update::PodSeen};
 use crate::runtime::{context::Context, pod_problems};
 
 /// The known causes, by the name of the pod. `silent` are the unresponsive Kubernetes nodes.
@@ -39,7 +39,7 @@ pub(super) async fn read(
 pub(super) async fn explain(context: &Context, set: &StatefulSet, pods: &[Pod], message: &str) -> String {
     let causes = read(context, Some(set), pods, &BTreeSet::new()).await;
     let is_missing = |(pod, cause): &(String, String)| {
-        message.starts_with(&format!("pod {pod} ")) && !message.contains(cause.as_str())
+        pod_trouble::pod_of(message) == Some(pod) && !message.contains(cause.as_str())
     };
     match causes.into_iter().find(is_missing) {
         Some((_, cause)) => format!("{message} ({cause})"),

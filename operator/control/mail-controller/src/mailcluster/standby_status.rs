@@ -8,6 +8,7 @@ use quorumail_crds::{
     condition::{Observed, WAITING, kind, merge, reason},
 };
 use quorumail_proto::admin::StandbyPhase;
+use quorumail_types::NotReady;
 
 use super::{
     standby::{ObservedStandby, opened},
@@ -164,13 +165,15 @@ impl StatusEditor<'_> {
 
     fn demoted(&mut self, observation: &Observation) {
         let Some(cluster) = reported(observation) else { return };
-        for (prefix, reason) in [("demoted:", reason::DEMOTED), ("fenced:", reason::FENCED)] {
-            let why = cluster.nodes.iter().find_map(|node| node.status.as_ref()?.reason.strip_prefix(prefix));
-            if let Some(why) = why {
-                let text = format!("the cluster serves no mail:{why}");
-                self.set(kind::READY, Some(false), reason, &text);
-                self.set(kind::STALLED, Some(true), reason, &text);
-            }
+        let causes = cluster.nodes.iter().filter_map(|node| match node.status.as_ref()?.not_ready() {
+            NotReady::Demoted(why) => Some((reason::DEMOTED, why)),
+            NotReady::Fenced(why) => Some((reason::FENCED, why)),
+            _ => None,
+        });
+        if let Some((reason, why)) = causes.min_by_key(|(reason, _)| *reason != reason::FENCED) {
+            let text = format!("the cluster serves no mail: {why}");
+            self.set(kind::READY, Some(false), reason, &text);
+            self.set(kind::STALLED, Some(true), reason, &text);
         }
     }
 }

@@ -239,13 +239,10 @@ fn answering(cluster: &MailCluster, told: &ClusterStatus) -> (usize, usize) {
     (answering, if voters.is_empty() { cluster.spec.nodes as usize } else { voters.len() })
 }
 
-/// How the readiness of a mailnode starts that has found the volumes of a majority empty.
-const LOSS_PREFIX: &str = "volumes were lost:";
-
 /// What a mailnode says about lost volumes, as a suffix for a message.
 pub(super) fn lost_volumes(told: &ClusterStatus) -> String {
-    let mut reasons = told.nodes.iter().filter_map(|node| Some(&node.status.as_ref()?.reason));
-    let loss = reasons.find(|reason| reason.starts_with(LOSS_PREFIX));
+    let mut reasons = told.nodes.iter().filter_map(|node| Some(node.status.as_ref()?.not_ready()));
+    let loss = reasons.find(|reason| reason.is_loss());
     loss.map(|reason| format!("; {reason}")).unwrap_or_default()
 }
 

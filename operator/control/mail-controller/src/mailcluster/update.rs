@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use super::pod_trouble;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -451,25 +452,26 @@ fn unhealthy(
         let (since, trouble) = match pod {
             // A pod on a lost node is reported below.
             Some(pod) if pod.lost.is_some() => continue,
-            Some(pod) if pod.terminating => (None, format!("pod {name} is terminating")),
+            Some(pod) if pod.terminating => (None, "is terminating".to_owned()),
             Some(pod) if pod.revision != revision => continue,
             Some(pod) if pod.is_healthy() && passed(pod.since, now, min_ready) => continue,
             Some(pod) if pod.is_healthy() => {
-                let text = format!("pod {name} has been ready for less than {} s", min_ready.as_secs());
+                let text = format!("has been ready for less than {} s", min_ready.as_secs());
                 (replaced(ordinal), text)
             }
             Some(pod) => {
                 let since = replaced(ordinal).unwrap_or(pod.since);
-                (Some(since), format!("pod {name} is unhealthy: {}", pod.trouble()))
+                (Some(since), format!("is unhealthy: {}", pod.trouble()))
             }
             // A quota or a policy may forbid the pod, which Kubernetes reports only in the StatefulSet's events.
             None => {
                 let look = format!("see `kubectl describe statefulset {}` for the cause", seen.name);
                 // After hibernation no pod was replaced, and none may come.
                 let since = replaced(ordinal).or(notes.waits.filter(|_| pods.is_empty()).and_then(second));
-                (since, format!("pod {name} does not exist yet ({look})"))
+                (since, format!("does not exist yet ({look})"))
             }
         };
+        let trouble = pod_trouble::message(&name, &trouble);
         // Without the pods of a lost node, the others may lack a majority. Only one whose process does not run is at
         // fault then.
         let blamed = lost.is_none() || pod.is_some_and(|pod| pod.broken.is_some());
@@ -516,7 +518,8 @@ fn unready(seen: &ObservedRollout, outdated: &[&PodSeen], now: Timestamp) -> Opt
     if alone && passed(pod.since, now, UNREADY) {
         return Some(Step::Replace { ordinal: pod.ordinal, hand_over: false });
     }
-    Some(paused(format!("pod {}-{} is not ready: {}", seen.name, pod.ordinal, pod.trouble())))
+    let name = format!("{}-{}", seen.name, pod.ordinal);
+    Some(paused(pod_trouble::message(&name, &format!("is not ready: {}", pod.trouble()))))
 }
 
 #[cfg(test)]

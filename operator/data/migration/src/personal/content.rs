@@ -5,10 +5,11 @@ use quorumail_ical::{
     Component, Property, Zone, card, files, fingerprint,
     time::{self, Form},
 };
+use quorumail_types::LastingLoss;
 
 use super::Content;
 
-pub(super) const WITHOUT_ADDRESS: &str = "it was copied without the people who have no mail address";
+pub(super) const WITHOUT_ADDRESS: &str = LastingLoss::WithoutAttendees.text();
 
 /// The start or end of an event, in Unix seconds.
 #[derive(Debug, Clone, Copy)]

@@ -12,6 +12,7 @@ use quorumail_proto::{
     },
     message,
 };
+use quorumail_types::LastingLoss;
 use serde::{Deserialize, Serialize};
 
 use super::{Pass, Source, content::plain_text, record, text};
@@ -104,7 +105,7 @@ impl Section {
         let now = jiff::Timestamp::now().as_millisecond();
         match reply.filter(|reply| reply.end.is_none_or(|end| end > now)) {
             Some(Reply { is_restricted: true, .. }) => {
-                let reason = "it is only for colleagues or contacts, and here every sender would get it";
+                let reason = LastingLoss::RestrictedReply.text();
                 section.lost.push((Self::OUT_OF_OFFICE.to_owned(), reason.to_owned()));
             }
             Some(Reply { start, end, subject, text, html, .. }) => {
@@ -125,9 +126,9 @@ impl Section {
     pub(super) fn share(&mut self, calendar: &str, (name, user): (&str, &str), role: &str) {
         let label = format!("the share with {name}");
         if user.is_empty() {
-            self.lost.push((label, "a calendar is shared here only within the organization".to_owned()));
+            self.lost.push((label, LastingLoss::SharedOutside.text().to_owned()));
         } else if role.is_empty() {
-            self.lost.push((label, "its role has no equivalent here".to_owned()));
+            self.lost.push((label, LastingLoss::UnsupportedRole.text().to_owned()));
         } else {
             let value = vec![role.to_owned()];
             self.settings.push(Setting::new(SettingKind::CalendarRole, (calendar, user), &label, value));
@@ -288,8 +289,7 @@ fn outcome(setting: &Setting, change: &UserSettingChange, here: &MergedUserSetti
     } else if change.value != setting.value {
         Outcome::Outdated
     } else if change.kind() == SettingKind::SendAs {
-        let reason = "the sender's Mailbox lacks the address in permissions.sendAs; it is added for you only if the \
-                      Mailbox belongs to a MailDirectory, and may need an approval";
+        let reason = LastingLoss::NotInSendAs.text();
         Outcome::Lost(reason.to_owned())
     } else if here.value == change.base && change.base != change.value {
         Outcome::Lost("it was written, but is not here".to_owned())

@@ -10,6 +10,7 @@ use quorumail_platform::{
     DeskError,
     records::{Batch, retry},
 };
+use quorumail_types::LastingLoss;
 use serde::{Deserialize, Serialize};
 
 use super::{Acceptance, Board, Row};
@@ -18,43 +19,6 @@ use super::{Acceptance, Board, Row};
 const MAX_ACCEPTED_CAUSES: usize = 200;
 /// Losses that are accepted with one commit.
 const ACCEPTED_AT_ONCE: usize = 250;
-
-/// The beginnings of the causes that state a lasting property of one item. No failure to read or write belongs here.
-const LASTING_REASONS: &[&str] = &[
-    // Sizes.
-    "it has … MiB, over the limit",
-    "it is larger than ",
-    "it is too large",
-    "its name is too long for a label",
-    // Mail, events and contacts.
-    "Exchange serves … in its place",
-    "it has no valid time",
-    "it was copied without ",
-    "its recurrence ",
-    "the series has a custom time zone",
-    // Rules, forwarding and out-of-office replies.
-    "Exchange reports an error in it",
-    "an earlier rule that is lost may stop it",
-    "colleagues get the text for external senders here",
-    "it excludes words, ",
-    "it has no condition",
-    "it is only for colleagues or contacts",
-    "it names somebody without a mail address",
-    "its label no longer exists",
-    "none of its actions has an equivalent",
-    "the action ",
-    "the condition ",
-    "the search operator ",
-    "the search term ",
-    "the script is active, but its rules do not forward",
-    "this action has no equivalent",
-    "this user may not forward mail",
-    // Rights.
-    "a calendar is shared here only within the organization",
-    "its role has no equivalent here",
-    "the sender's Mailbox lacks the address",
-    "there is no such user here",
-];
 
 /// Gets the number of mailboxes that were read, and their total.
 type OnProgress<'a> = &'a (dyn Fn(u64, u64) + Send + Sync);
@@ -118,10 +82,9 @@ impl Cause {
 /// Whether a loss, or its cause, may stand for any amount of a user's data. It is never accepted in advance, because an
 /// outage of the source would otherwise make mailboxes Done. That includes each reason that is not known to be lasting.
 pub(super) fn is_unbounded(loss: &Finding) -> bool {
-    let cause = loss.cause();
     matches!(loss.kind, Kind::Folder | Kind::Calendar | Kind::AddressBook)
         || (loss.kind == Kind::Message && loss.place.is_empty())
-        || !LASTING_REASONS.iter().any(|start| cause.starts_with(*start))
+        || LastingLoss::decode(&loss.reason).is_none()
 }
 
 /// Adds the losses of one mailbox to their causes.
@@ -325,6 +288,20 @@ mod tests {
             add_losses(&mut causes, "ann@x.org", &inventory, &BTreeMap::new());
             assert!(!causes[&inventory.findings[0].cause_id()].covers_later_losses, "{reason}");
             assert!(!is_covered_by_its_cause(&inventory), "{reason}");
+        }
+    }
+
+    #[test]
+    fn a_lasting_cause_keeps_the_id_under_which_it_was_accepted() {
+        for (reason, id) in [
+            (LastingLoss::MessageOverLimit.naming(1000), "ffd912ce7a59"),
+            (LastingLoss::UnsupportedAction.naming("archive"), "c0a6bbccdfaf"),
+            (LastingLoss::NoValidTime.text().to_owned(), "b04a1a81c415"),
+        ] {
+            let mut inventory = Inventory::default();
+            inventory.miss(Item::new(Kind::Event, "Work", "a"), &reason);
+            assert_eq!(inventory.findings[0].cause_id(), id);
+            assert!(is_covered_by_its_cause(&inventory), "{reason}");
         }
     }
 

@@ -13,7 +13,7 @@ use quorumail_proto::admin::{
     ImportFolder, ImportItem, ImportResult, ImportStart, MailFolder, MailMessage, MessageImported,
     import_folder::Uids, import_item, import_result, message_imported::Outcome,
 };
-use quorumail_store::{FolderInfo, MessageMeta, Store, UidValidity};
+use quorumail_store::{AdminRefusal, FolderInfo, MessageMeta, Store, UidValidity};
 use tokio::sync::{Notify, mpsc};
 
 use super::{
@@ -466,9 +466,9 @@ fn problems(address: &str, state: &State) -> Vec<String> {
             lines.push(format!("{address}: folder {folder}, {count} messages: {reason}"));
             continue;
         }
-        let hint = match reason.contains("quota") {
-            true => "; raise the quota of the mailbox and run the restore again",
-            false => "",
+        let hint = match AdminRefusal::decode(reason) {
+            Some(AdminRefusal::OverQuota) => "; raise the quota of the mailbox and run the restore again",
+            _ => "",
         };
         lines.push(format!(
             "{address}: {count} messages of {folder}, the first with UID {first}: {reason}{hint}"

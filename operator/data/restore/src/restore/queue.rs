@@ -130,7 +130,7 @@ pub(super) fn to_wire(group: u32, entry: QueueEntry, origin: Option<QueueOrigin>
         class: admin::QueueClass::Held.into(),
         attempts: recipient.attempts,
         next_attempt_at: recipient.next_attempt.0,
-        last_error: recipient.last_error,
+        last_error: recipient.wait_reason().to_string(),
     });
     admin::QueueEntry {
         id: entry.id.to_string(),

@@ -2,12 +2,12 @@
 //! convert. IMAP marks neither, so both are known by their text.
 
 use quorumail_inventory::{Inventory, Item, Kind};
+use quorumail_types::LastingLoss;
 
 use super::identity::field;
 
 /// The reason for the loss of a message that was replaced.
-pub(super) const REPLACED: &str =
-    "Exchange serves \"Retrieval using the IMAP4 protocol failed\" in its place; save it with Outlook";
+pub(super) const REPLACED: &str = LastingLoss::ReplacedByExchange.text();
 
 /// Replaced items that their finding names.
 const SHOWN_ITEMS: usize = 10;

@@ -31,6 +31,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorumail_client::admin::AdminError;
 use quorumail_inventory::Inventory;
+use quorumail_types::LastingLoss;
 use tokio::sync::mpsc;
 
 pub use self::{
@@ -196,7 +197,7 @@ pub struct ImportProgress {
 
 /// The reason for refusing a message because of its size.
 fn too_large() -> String {
-    format!("it is larger than {MAX_MESSAGE} bytes")
+    LastingLoss::MessageOverLimit.naming(MAX_MESSAGE)
 }
 
 /// The result of work that may block.

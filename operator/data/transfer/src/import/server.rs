@@ -43,7 +43,7 @@ const MAX_LINE: usize = 64 << 20;
 /// Times that one message is tried by itself.
 const TRIES: usize = 3;
 /// Ends the text of an error that [`ImportError::is_over_limit`].
-pub(super) const OVER_LIMIT: &str = "; a later run resumes here";
+const OVER_LIMIT: &str = "; a later run resumes here";
 
 /// The names of the categories of each message that has any, by the path of its folder and its Message-ID.
 pub type Categories = BTreeMap<(String, String), Vec<String>>;
@@ -113,6 +113,11 @@ pub trait Renewal: Send + Sync {
 }
 
 impl ImportError {
+    /// The error that [`ImportError::is_over_limit`]. The released enum cannot gain a variant for it.
+    pub(super) fn over_limit(text: &str) -> Self {
+        Self::Source(format!("{text}{OVER_LIMIT}"))
+    }
+
     /// Whether the source takes no more requests for now.
     pub fn is_over_limit(&self) -> bool {
         matches!(self, Self::Source(text) if text.ends_with(OVER_LIMIT))
@@ -185,8 +190,8 @@ impl Server {
     }
 
     fn failed(&self, error: &ImapError) -> ImportError {
-        let advice = if error.is_over_limit() { OVER_LIMIT } else { "" };
-        ImportError::Source(format!("IMAP at {}: {error}{advice}", self.account.host))
+        let text = format!("IMAP at {}: {error}", self.account.host);
+        if error.is_over_limit() { ImportError::over_limit(&text) } else { ImportError::Source(text) }
     }
 
     fn unreadable(&self, error: &ImapError) -> ImportError {

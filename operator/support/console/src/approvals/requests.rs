@@ -3,6 +3,7 @@
 use askama::Template;
 use axum::{Form, extract::Path};
 use jiff::Timestamp;
+use quorumail_core::accounts::awaited_desk;
 use quorumail_crds::condition::{find, kind};
 use quorumail_desk::{
     Desk, DeskError, Scope,
@@ -128,7 +129,9 @@ async fn obstacle(desk: &Desk, request: &Approval) -> Option<String> {
         None => &resources.list(request.address())?.status.as_ref()?.conditions,
     };
     // For a moment after its approval, a resource still says that it waits for it.
-    let is_outdated = |message: &str| message.contains(&format!("support desk {}", desk.address()));
+    let is_outdated = |message: &str| {
+        awaited_desk::of(message).is_some_and(|awaited| awaited.eq_ignore_ascii_case(desk.address()))
+    };
     let ready =
         find(conditions, kind::READY).filter(|ready| ready.status == "False" && !is_outdated(&ready.message));
     ready.map(|ready| ready.message.clone())

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use quorumail_crds::supportdesk::Role;
+use quorumail_desk::diagnose::Subject;
 use quorumail_desk::diagnose::{self, Affected, Cause, Diagnosis, Finding, Level};
 
 use crate::{Access, Page, PageResult, Route, Staff, refused, render};
@@ -46,13 +47,15 @@ impl Show {
             Cause::DomainNotServed => ("/domains/".to_owned(), "Open the domains"),
             Cause::Quarantined => (format!("/quarantine/?mailbox={address}"), "Open the quarantine"),
             Cause::RecentRefusals | Cause::DeliveryProblems | Cause::FiledAsJunk => {
-                let direction = if finding.text.starts_with("mail from") { "from" } else { "to" };
+                let direction = if finding.subject() == Some(Subject::OutgoingMail) { "from" } else { "to" };
                 (format!("/trace/?{direction}={address}"), "Trace this mail")
             }
             Cause::UnknownAddress | Cause::Suspended | Cause::OverQuota => {
                 (format!("/mailboxes/?q={address}"), "Search the mailboxes")
             }
-            Cause::PermissionDenied if self.page.is_agent() && finding.text.contains("no permission") => {
+            Cause::PermissionDenied
+                if self.page.is_agent() && finding.subject() == Some(Subject::Permission) =>
+            {
                 (format!("/approvals/new/permissions?address={address}"), "Request a change of rights")
             }
             _ if finding.affected >= Affected::SomeUsers => ("/incidents/".to_owned(), "Open the incidents"),

@@ -137,8 +137,7 @@ impl Sheet {
     fn fill(&mut self, staff: &Staff, typed: &Typed) {
         let desk = &staff.desk;
         for &field in self.fields {
-            let is_wrong =
-                self.error.as_ref().is_some_and(|error| error.starts_with(&format!("{}:", field.label)));
+            let is_wrong = self.error.as_ref().is_some_and(|error| field.is_blamed_by(error));
             let seen = typed.get(&field.stamp_name()).cloned();
             let (text, stamp) = match &self.values {
                 Ok(values) if !field.is_edited(desk, typed) => {

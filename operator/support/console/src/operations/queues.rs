@@ -9,7 +9,6 @@ use quorumail_message::Address;
 use quorumail_proto::admin::{
     ActOnQueueRequest, ListQueueRequest, QueueClass, QueueEntry, QueueRecipient, act_on_queue_request::Action,
 };
-use quorumail_types::HoldReason;
 
 use super::{
     PAGE_ROWS,
@@ -235,9 +234,7 @@ async fn owned(desk: &Desk, ids: &[String]) -> Result<Vec<QueueEntry>, PageError
 }
 
 fn is_held_by_rule(entry: &QueueEntry) -> bool {
-    entry.recipients.iter().any(|to| {
-        to.class() == QueueClass::Held && HoldReason::of_queued(&to.last_error) == Some(HoldReason::Rule)
-    })
+    entry.recipients.iter().any(|to| to.class() == QueueClass::Held && to.wait_reason().rule().is_some())
 }
 
 fn matches(entry: &QueueEntry, needle: &str) -> bool {
@@ -290,6 +287,6 @@ impl Recipient {
             QueueClass::Bad => (Badge("bad", "Undeliverable"), String::new()),
         };
         let progress = counted(recipient.attempts as usize, "attempt") + &next;
-        Self { address: recipient.address, badge, progress, error: recipient.last_error }
+        Self { error: recipient.explanation(), address: recipient.address, badge, progress }
     }
 }

@@ -10,6 +10,7 @@ use quorumail_client::{
     trace::{Event, Message},
 };
 use quorumail_crds::condition::reason;
+use quorumail_message::EnhancedStatus;
 use quorumail_proto::{
     admin::{
         self, AddressState, ClusterStatus, ListQuarantinedRequest, ListQueueRequest, QueueClass,
@@ -19,7 +20,7 @@ use quorumail_proto::{
 };
 use quorumail_types::HoldReason;
 
-use super::{Affected, Cause, Finding, cluster, policies};
+use super::{Affected, Cause, Finding, Subject, cluster, policies};
 use crate::{health, units};
 
 /// For each question to the mailnodes. Those that need a quorum stay unanswered without one.
@@ -151,9 +152,10 @@ async fn mailbox_facts(admin: &AdminClient, owner: &str) -> (Option<admin::Usage
         in_time(admin.list_queue(held)),
         in_time(admin.list_quarantined(&quarantine)),
     );
-    let by_limit = format!("sending limit exceeded by {owner} (");
     let is_limited = |entry: &&admin::QueueEntry| {
-        entry.recipients.iter().any(|recipient| recipient.last_error.to_lowercase().starts_with(&by_limit))
+        entry.recipients.iter().any(|recipient| {
+            recipient.wait_reason().limited_account().is_some_and(|account| account.to_lowercase() == owner)
+        })
     };
     let quarantined = quarantined.map(|page| page.messages).unwrap_or_default();
     let recalled = quarantined.iter().filter_map(hold_reason).filter_map(HoldReason::recall).count();
@@ -319,7 +321,7 @@ fn of_mailbox(facts: &AddressFacts, state: &AddressState, mailbox: &admin::Mailb
         [(mailbox.may_send, "send"), (mailbox.may_receive, "receive"), (mailbox.may_login, "log in")];
     let denied: Vec<_> = rights.iter().filter(|(allowed, _)| !allowed).map(|(_, what)| *what).collect();
     if !denied.is_empty() {
-        let text = format!("{owner} has no permission to {}", denied.join(" or "));
+        let text = Subject::Permission.text(owner, &denied.join(" or "));
         found.push(fault(
             Cause::PermissionDenied,
             text,
@@ -379,8 +381,8 @@ fn of_quota(facts: &AddressFacts, mailbox: &admin::Mailbox, usage: &admin::Usage
     let bytes = format!("{} of {}", units::bytes(usage.bytes), units::bytes(mailbox.quota_bytes));
     let count = format!("{} of {} messages", usage.messages, mailbox.quota_messages);
     let free = mailbox.quota_bytes.saturating_sub(usage.bytes);
-    // RFC 3463 3.3: X.2.2 is "mailbox full".
-    let was_refused = facts.incoming.iter().any(|event| event.detail.contains(".2.2 "));
+    let mut statuses = facts.incoming.iter().filter_map(|event| EnhancedStatus::find(&event.detail));
+    let was_refused = statuses.any(EnhancedStatus::is_mailbox_full);
     // Below this, the refused message was too large, or the quota has been raised since.
     let is_mostly_used = mailbox.quota_bytes > 0 && free < mailbox.quota_bytes / 3;
     let (is_full, used) = if mailbox.quota_messages > 0 && usage.messages >= mailbox.quota_messages {
@@ -411,14 +413,14 @@ fn of_trace(facts: &AddressFacts) -> Vec<Finding> {
     let is_junk: fn(&Event) -> bool = |event| event.kind == "stored" && event.place == "Junk";
     let advice = "Trace the message to see every step.";
     let rules = [
-        (Cause::RecentRefusals, &facts.incoming, is_refusal, "to", "refused"),
-        (Cause::RecentRefusals, &facts.outgoing, is_refusal, "from", "refused"),
-        (Cause::DeliveryProblems, &facts.incoming, is_failure, "to", "deferred or returned"),
-        (Cause::DeliveryProblems, &facts.outgoing, is_failure, "from", "deferred or returned"),
-        (Cause::FiledAsJunk, &facts.incoming, is_junk, "to", "filed as junk"),
+        (Cause::RecentRefusals, &facts.incoming, is_refusal, Subject::IncomingMail, "refused"),
+        (Cause::RecentRefusals, &facts.outgoing, is_refusal, Subject::OutgoingMail, "refused"),
+        (Cause::DeliveryProblems, &facts.incoming, is_failure, Subject::IncomingMail, "deferred or returned"),
+        (Cause::DeliveryProblems, &facts.outgoing, is_failure, Subject::OutgoingMail, "deferred or returned"),
+        (Cause::FiledAsJunk, &facts.incoming, is_junk, Subject::IncomingMail, "filed as junk"),
     ];
     let mut found = Vec::new();
-    for (cause, events, matches, direction, what) in rules {
+    for (cause, events, matches, subject, what) in rules {
         let matching = || events.iter().filter(|event| matches(event));
         let Some(latest) = matching().max_by_key(|event| event.at) else { continue };
         let times = match matching().count() {
@@ -427,9 +429,8 @@ fn of_trace(facts: &AddressFacts) -> Vec<Finding> {
         };
         let detail = if latest.detail.is_empty() { String::new() } else { format!(": {}", latest.detail) };
         let (address, at) = (&facts.address, latest.at.strftime("%H:%M UTC"));
-        let text = format!(
-            "mail {direction} {address} was {what} {times} in the last 24 hours, last at {at}{detail}"
-        );
+        let text =
+            subject.text(address, &format!("was {what} {times} in the last 24 hours, last at {at}{detail}"));
         found.push(Finding::warning(cause, text, advice));
     }
     found

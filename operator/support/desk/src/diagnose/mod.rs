@@ -7,6 +7,7 @@ mod address;
 mod cluster;
 mod nodes;
 mod policies;
+mod subject;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use quorumail_proto::admin::ClusterStatus;
 use serde::{Deserialize, Serialize};
 
 use self::address::AddressFacts;
-pub use self::policies::policies;
+pub use self::{policies::policies, subject::Subject};
 use crate::{Desk, Scope, health, platform::DeskResources};
 
 /// For the status of the cluster.

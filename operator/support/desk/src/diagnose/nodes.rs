@@ -4,24 +4,25 @@ use std::collections::BTreeSet;
 
 use quorumail_client::admin::NodeProblems;
 use quorumail_proto::admin::{ClusterStatus, NodeProblem};
+use quorumail_types::ProblemKind;
 
 use super::{Affected, Cause, Finding};
 use crate::health;
 
 const RECOVER: &str = "Follow the runbook VolumesLost. Do not delete the volumes that are left.";
 
-fn of_kind<'a>(all: &'a NodeProblems, kind: &'a str) -> impl Iterator<Item = &'a NodeProblem> {
-    all.reported.iter().filter(move |problem| problem.kind == kind)
+fn stops(all: &NodeProblems) -> impl Iterator<Item = &NodeProblem> {
+    all.reported.iter().filter(|problem| problem.problem_kind() == ProblemKind::StoppedPartition)
 }
 
 /// The groups of which a replica has stopped at a command. They still have a leader.
 pub(super) fn stopped_groups(all: &NodeProblems) -> BTreeSet<u32> {
-    of_kind(all, "stopped_partition").filter_map(|problem| problem.group).collect()
+    stops(all).filter_map(|problem| problem.group).collect()
 }
 
 /// The report that groups are down because volumes were lost. The status then names leaders that cannot commit.
 pub(super) fn loss(all: &NodeProblems) -> Option<&NodeProblem> {
-    of_kind(all, "lost_volumes").find(|problem| problem.message.starts_with(health::nodes::LOSS))
+    all.reported.iter().find(|problem| problem.is_outage_by_loss())
 }
 
 /// Adds the problems to `found`, the findings of `status`. What several nodes report of one cause is listed once.
@@ -41,7 +42,7 @@ pub(super) fn add(found: &mut Vec<Finding>, status: &ClusterStatus, all: &NodePr
     let are_all = (1..=status.partitions.max(1)).all(|partition| stopped.contains(&partition));
     let affected = if are_all { Affected::Everybody } else { Affected::SomeUsers };
     for group in stopped {
-        found.extend(of_kind(all, "stopped_partition").find(|one| one.group == Some(group)).map(|first| {
+        found.extend(stops(all).find(|one| one.group == Some(group)).map(|first| {
             let advice = "Accepted mail is safe, and other servers will try again.";
             Finding::fault(Cause::PartitionLeaderless, affected, first.message.as_str(), advice)
                 .runbook("PartitionStopped")

@@ -80,6 +80,11 @@ impl Field {
         DeskError::Invalid(format!("{}: {why}", self.label))
     }
 
+    /// Whether an error is about this field. [`DeskError`] is released with a text alone, so the label marks it.
+    pub fn is_blamed_by(&self, error: &str) -> bool {
+        error.strip_prefix(self.label).is_some_and(|rest| rest.starts_with(": "))
+    }
+
     /// Names this field in an error that other input would avoid.
     pub(super) fn blame(&self, error: DeskError) -> DeskError {
         match error {

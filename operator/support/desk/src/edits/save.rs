@@ -77,7 +77,7 @@ fn digest(desk: &Desk, text: &str) -> String {
 /// Names the field that the resource's validation has refused.
 pub(super) fn attribute(fields: &[Field], error: DeskError) -> DeskError {
     let DeskError::Invalid(text) = &error else { return error };
-    let is_named = fields.iter().any(|field| text.starts_with(&format!("{}:", field.label)));
+    let is_named = fields.iter().any(|field| field.is_blamed_by(text));
     let first =
         fields.iter().filter_map(|field| Some((text.find(field.name)?, field))).min_by_key(|(at, _)| *at);
     match first {

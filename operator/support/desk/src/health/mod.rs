@@ -213,7 +213,7 @@ pub fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
     let mut found = Vec::new();
     // The survivor of a loss still names leaders that cannot commit. The nodes' own problem has the right count.
     let mut statuses = status.nodes.iter().filter_map(|report| report.status.as_ref());
-    let is_loss = statuses.any(|own| own.reason.starts_with(nodes::LOSS));
+    let is_loss = statuses.any(|own| own.not_ready().is_loss());
     let leaderless = status.groups.iter().filter(|group| group.leader.is_none()).count();
     if leaderless > 0 && !is_loss {
         let text = format!("{leaderless} of {} partitions have no leader", status.groups.len());
@@ -235,8 +235,10 @@ pub fn of_nodes(status: &ClusterStatus, now: Timestamp) -> Vec<Problem> {
                 found.push(problem(Severity::Warning, "MailnodeNotReady", text));
             }
             Some(status) if !status.ready => {
-                let reason =
-                    if status.reason.starts_with(nodes::LOSS) { nodes::LOSS } else { status.reason.as_str() };
+                let reason = match status.not_ready() {
+                    loss if loss.is_loss() => loss.summary().to_owned(),
+                    other => other.to_string(),
+                };
                 let text = format!("node {node} is not ready: {reason}");
                 found.push(problem(Severity::Warning, "MailnodeNotReady", text));
             }

@@ -2,11 +2,9 @@
 
 use quorumail_client::admin::NodeProblems;
 use quorumail_proto::admin::{ClusterStatus, NodeProblem};
+use quorumail_types::ProblemKind;
 
 use super::{Problem, Severity, health};
-
-/// How the mailnodes begin both the problem and the reason for not being ready, while groups are down for lost volumes.
-pub(crate) const LOSS: &str = "volumes were lost";
 
 /// The problems that [`of_nodes`](super::of_nodes) does not already find in `status`.
 pub fn problems(status: &ClusterStatus, all: &NodeProblems) -> Vec<Problem> {
@@ -16,35 +14,33 @@ pub fn problems(status: &ClusterStatus, all: &NodeProblems) -> Vec<Problem> {
         runbook: None,
     });
     // Every node reports the same loss.
-    let loss = all.reported.iter().find(|one| one.message.starts_with(LOSS));
-    let others =
-        all.reported.iter().filter(|one| !one.message.starts_with(LOSS) && !is_in_status(status, one));
+    let loss = all.reported.iter().find(|one| one.is_outage_by_loss());
+    let others = all.reported.iter().filter(|one| !one.is_outage_by_loss() && !is_in_status(status, one));
     loss.into_iter().chain(others).map(describe).chain(unknown).collect()
 }
 
 fn is_in_status(status: &ClusterStatus, problem: &NodeProblem) -> bool {
     let own = status.nodes.iter().find(|report| report.node == problem.node).and_then(health);
-    own.is_some_and(|own| match problem.kind.as_str() {
-        "full_disk" => own.disk_room < 2,
-        "slow_disk" => own.slow_disk,
+    own.is_some_and(|own| match problem.problem_kind() {
+        ProblemKind::FullDisk => own.disk_room < 2,
+        ProblemKind::SlowDisk => own.slow_disk,
         _ => false,
     })
 }
 
 fn describe(problem: &NodeProblem) -> Problem {
-    let (severity, runbook) = match problem.kind.as_str() {
-        "link" => (Severity::Warning, Some("LinkBroken")),
-        "slow_disk" | "stuttering_disk" => (Severity::Warning, Some("DiskSlow")),
-        "full_disk" => (Severity::Critical, Some("DiskFilling")),
-        "freezes" | "elections" => (Severity::Warning, Some("MailnodeUnstable")),
-        "repairs" => (Severity::Warning, Some("DiskFailing")),
-        "clock_skew" => (Severity::Warning, Some("ClockSkew")),
-        "damaged_index" => (Severity::Warning, Some("IndexDamaged")),
-        "stopped_partition" => (Severity::Critical, Some("PartitionStopped")),
-        "lost_volumes" => (Severity::Critical, Some("VolumesLost")),
-        NodeProblem::REFUSED_VOLUME => (Severity::Critical, Some("VolumesLost")),
-        "lost_writes" => (Severity::Critical, Some("DiskLostWrites")),
-        "forked_history" => (Severity::Critical, Some("HistoryForked")),
+    let (severity, runbook) = match problem.problem_kind() {
+        ProblemKind::Link => (Severity::Warning, Some("LinkBroken")),
+        ProblemKind::SlowDisk | ProblemKind::StutteringDisk => (Severity::Warning, Some("DiskSlow")),
+        ProblemKind::FullDisk => (Severity::Critical, Some("DiskFilling")),
+        ProblemKind::Freezes | ProblemKind::Elections => (Severity::Warning, Some("MailnodeUnstable")),
+        ProblemKind::Repairs => (Severity::Warning, Some("DiskFailing")),
+        ProblemKind::ClockSkew => (Severity::Warning, Some("ClockSkew")),
+        ProblemKind::DamagedIndex => (Severity::Warning, Some("IndexDamaged")),
+        ProblemKind::StoppedPartition => (Severity::Critical, Some("PartitionStopped")),
+        ProblemKind::LostVolumes | ProblemKind::RefusedVolume => (Severity::Critical, Some("VolumesLost")),
+        ProblemKind::LostWrites => (Severity::Critical, Some("DiskLostWrites")),
+        ProblemKind::ForkedHistory => (Severity::Critical, Some("HistoryForked")),
         // From a newer mailnode.
         _ => (Severity::Warning, None),
     };

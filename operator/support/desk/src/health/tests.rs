@@ -75,7 +75,7 @@ fn what_is_not_well_is_told_the_worst_first() {
     expired.certificates[0].not_after = 999_999;
     let mut unready = report(1, expired);
     let status = unready.status.as_mut().unwrap();
-    (status.ready, status.reason) = (false, "the log is being read".into());
+    *status = NodeStatus { ready: false, reason: "the log is being read".into(), ..status.clone() };
     let nodes = vec![report(0, bad), unready, NodeReport { node: 2, ..NodeReport::default() }];
     let groups = vec![group(1, None, &[]), group(2, Some(0), &[0])];
     let told = texts(&ClusterStatus { nodes, groups, ..ClusterStatus::default() });

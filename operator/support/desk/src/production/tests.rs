@@ -261,9 +261,11 @@ fn only_a_delivery_by_the_current_default_route_proves_that_mail_leaves() {
     assert_eq!(sent(json!({}), &[attempt(1, "local", "delivered")]), "unknown outbound");
     assert_eq!(sent(json!({}), &both), "", "one receiver is down");
     assert_eq!(sent(json!({"relay": {"host": "a.example"}}), &both), "missed outbound");
-    for (detail, expected) in
-        [("550 5.7.1 relaying denied", "missed outbound"), ("550 5.1.1 no such user", "")]
-    {
+    for (detail, expected) in [
+        ("550 5.7.1 relaying denied", "missed outbound"),
+        ("550 5.1.1 no such user", ""),
+        ("4.4.1 a.example (10.5.2.7): cannot connect", "missed outbound"),
+    ] {
         let refused = [both[0].clone(), Event { detail: detail.into(), ..attempt(2, "a.example", "failed") }];
         assert_eq!(sent(json!({"relay": {"host": "a.example"}}), &refused), expected);
     }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use quorumail_client::trace::{Event, Trace};
 use quorumail_crds::{condition::kind, mailcluster::TrafficPolicy};
+use quorumail_message::EnhancedStatus;
 
 use super::{Check, Evidence, Installation};
 use crate::health;
@@ -38,9 +39,9 @@ pub(super) fn outbound(evidence: &Evidence<'_>) -> Check {
         );
     };
     // One MX host that refuses mail says nothing about port 25, but a relay's account can stop working.
-    let blames_message = ["5.1.1", "5.1.2", "5.2.", "5.3.4"].iter().any(|code| newest.detail.contains(code));
+    let is_message_at_fault = EnhancedStatus::find(&newest.detail).is_some_and(blames_message);
     let is_relay_failing =
-        relay.is_some() && others.is_empty() && newest.result != "delivered" && !blames_message;
+        relay.is_some() && others.is_empty() && newest.result != "delivered" && !is_message_at_fault;
     match attempts.iter().find(|attempt| attempt.result == "delivered") {
         Some(delivered) if !is_relay_failing => {
             Check::ok(format!("{} accepted mail at {:.0}", delivered.via, delivered.at))
@@ -57,6 +58,11 @@ pub(super) fn outbound(evidence: &Evidence<'_>) -> Check {
             },
         ),
     }
+}
+
+/// RFC 3463 3.2 to 3.4 and RFC 7505: the recipient's address or mailbox is bad, or the message is too large.
+fn blames_message(status: EnhancedStatus) -> bool {
+    status.class == 5 && matches!((status.subject, status.detail), (1, 1 | 2 | 10) | (2, _) | (3, 4))
 }
 
 /// The hosts that get only the mail for particular domains.

@@ -9,6 +9,7 @@ use quorumail_ical::{
 use quorumail_inventory::{Item, Kind};
 use quorumail_message::percent;
 use quorumail_opaque::async_impl;
+use quorumail_types::LastingLoss;
 use serde_json::Value;
 
 use crate::personal::{
@@ -221,7 +222,7 @@ fn when(time: &Value) -> Result<When, String> {
     match (time::parse(text), NamedZone::find(time.text("timeZone"))) {
         (Some((date, Form::Date)), _) => Ok(When::Date(date)),
         (Some((local, _)), Some(named)) => Ok(When::Instant(named.zone.to_utc(local))),
-        _ => Err("it has no valid time".to_owned()),
+        _ => Err(LastingLoss::NoValidTime.text().to_owned()),
     }
 }
 
@@ -255,7 +256,7 @@ fn series(events: &[Value], reminders: &[Value], user: User<'_>) -> Result<Conte
         let mut rules = quorumail_ical::parse(&lines).map_err(|error| error.0)?.properties;
         rules.retain(|rule| matches!(rule.name.as_str(), "RRULE" | "RDATE" | "EXDATE" | "EXRULE"));
         if rules.len() != master.list("recurrence").len() {
-            return Err("its recurrence cannot be read".to_owned());
+            return Err(LastingLoss::UnreadableRecurrence.text().to_owned());
         }
         own.properties.extend(rules.into_iter().chain(cancelled));
         entries.insert(0, own);

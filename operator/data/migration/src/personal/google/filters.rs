@@ -1,5 +1,6 @@
 //! Gmail's filters as Sieve. They have no order: every filter that matches a message acts on it.
 
+use quorumail_types::LastingLoss;
 use serde_json::Value;
 
 use super::query::{self, Field};
@@ -33,7 +34,7 @@ fn translate(filters: &[Value], labels: &[Value]) -> Section {
             let commands = commands(&filter["action"], labels, &mut lacking)?;
             Rule { name: name.clone(), test, commands, is_lost: false }.checked()
         });
-        let lack = format!("this action has no equivalent: {}", lacking.join(", "));
+        let lack = LastingLoss::OmittedActions.naming(lacking.join(", "));
         match rule {
             Ok(rule) if rule.commands.is_empty() && lacking.is_empty() => {
                 section.excluded.push((name, "it only prevents marks that are never set here"));
@@ -70,10 +71,14 @@ fn test(criteria: &Value) -> Result<String, String> {
             ("size", "larger", Some(bytes)) => tests.push(format!("size :over {bytes}")),
             ("size", "smaller", Some(bytes)) => tests.push(format!("size :under {bytes}")),
             ("size", _, Some(0)) | ("sizeComparison" | "excludeChats", ..) => {}
-            _ => return Err(format!("the condition {name:.40} has no equivalent")),
+            _ => return Err(LastingLoss::UnsupportedCondition.naming(format!("{name:.40}"))),
         }
     }
-    if tests.is_empty() { Err("it has no condition".to_owned()) } else { Ok(joined("allof", &tests)) }
+    if tests.is_empty() {
+        Err(LastingLoss::NoCondition.text().to_owned())
+    } else {
+        Ok(joined("allof", &tests))
+    }
 }
 
 /// Adds the actions without an equivalent to `lacking`.
@@ -87,7 +92,7 @@ fn commands(
         match name {
             "forward" => commands.push((MARK, redirect(value.as_str().unwrap_or_default()))),
             "addLabelIds" | "removeLabelIds" => {}
-            _ => return Err(format!("the action {name:.40} has no equivalent")),
+            _ => return Err(LastingLoss::UnsupportedAction.naming(format!("{name:.40}"))),
         }
     }
     for id in action.texts("removeLabelIds") {
@@ -109,7 +114,7 @@ fn commands(
             }
             (_, Some(known)) => commands.push((FILE, file_into(known.text("name"), !is_archived))),
             _ if id.starts_with("CATEGORY_") => lacking.push(format!("apply {id:.40}")),
-            _ => return Err("its label no longer exists".to_owned()),
+            _ => return Err(LastingLoss::LabelGone.text().to_owned()),
         }
     }
     if is_archived && commands.iter().all(|command| command.0 == MARK) {

@@ -3,6 +3,7 @@
 //! Gmail compares whole words. Where that cannot be said exactly, a term matches less, and a negated term more.
 
 use crate::personal::rules::{compare, contains, has_address, joined, list, quoted};
+use quorumail_types::LastingLoss;
 
 const MAX_DEPTH: usize = 8;
 const MALFORMED: &str = "its search cannot be read";
@@ -100,7 +101,7 @@ impl Parser<'_> {
             ("cc", Field::Anywhere) => Field::Cc,
             ("subject", Field::Anywhere) => Field::Subject,
             ("list", Field::Anywhere) => Field::List,
-            _ => return Err(format!("the search operator {word:.40}: has no equivalent")),
+            _ => return Err(LastingLoss::UnsupportedOperator.naming(format!("{word:.40}"))),
         };
         self.term(named, is_negated, depth + 1)
     }
@@ -120,11 +121,11 @@ pub(super) fn phrase(field: Field, text: &str, is_negated: bool) -> Result<Strin
     let is_special =
         matches!(text, "AND" | "AROUND" | "OR") || (field.has_addresses() && text.eq_ignore_ascii_case("me"));
     if words.is_empty() || is_special || text.contains('*') || text.starts_with('+') {
-        return Err(format!("the search term {} has no equivalent", quoted(&format!("{text:.40}"))));
+        return Err(LastingLoss::UnsupportedTerm.naming(quoted(&format!("{text:.40}"))));
     }
     if is_negated {
         if field == Field::Anywhere {
-            return Err("it excludes words, which Gmail also finds in attachments".to_owned());
+            return Err(LastingLoss::ExcludedWords.text().to_owned());
         }
         let each: Vec<String> = words.iter().map(|word| contains(headers, &[*word])).collect();
         return Ok(joined("allof", &each));

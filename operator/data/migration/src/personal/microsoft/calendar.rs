@@ -9,6 +9,7 @@ use quorumail_ical::{
 use quorumail_inventory::{Item, Kind};
 use quorumail_message::percent;
 use quorumail_opaque::async_impl;
+use quorumail_types::LastingLoss;
 use serde_json::Value;
 
 use super::{FETCHED_SINGLY, id_of, instant, recurrence};
@@ -188,9 +189,9 @@ fn series(event: &Value, exceptions: &[Value], cancelled: &[&str], owner: &str) 
         && let When::Instant(first) = start
     {
         if time::strftime(first, "%F") != range.text("startDate") {
-            return Err("the series has a custom time zone".to_owned());
+            return Err(LastingLoss::CustomTimeZone.text().to_owned());
         }
-        losses.push("the series has a custom time zone, and was copied in UTC");
+        losses.push(LastingLoss::CopiedInUtc.text());
     }
     let common = Common {
         uid: uid(event),
@@ -201,7 +202,8 @@ fn series(event: &Value, exceptions: &[Value], cancelled: &[&str], owner: &str) 
     let (named, mut master) = (&common.zone, common.entry(event, &mut losses)?);
     if !event["recurrence"].is_null() {
         let zone = matches!(start, When::Instant(_)).then_some(&named.zone);
-        let rule = recurrence::rule(&event["recurrence"], zone).ok_or("its recurrence has no equivalent")?;
+        let rule =
+            recurrence::rule(&event["recurrence"], zone).ok_or(LastingLoss::UnsupportedRecurrence.text())?;
         master.set(Property::new("RRULE", rule));
     }
     for occurrence in cancelled {
@@ -294,7 +296,7 @@ impl Common<'_> {
             entry.children.extend(event["reminderMinutesBeforeStart"].as_u64().map(content::reminder));
         }
         if event.is("hasAttachments") {
-            losses.push("it was copied without its attachments");
+            losses.push(LastingLoss::WithoutAttachments.text());
         }
         if !self.add_people(event, &mut entry) {
             losses.push(content::WITHOUT_ADDRESS);

@@ -9,6 +9,7 @@ mod rules;
 use quorumail_ical::time;
 use quorumail_inventory::Kind;
 use quorumail_onboarding::migration::JobConfig;
+use quorumail_types::LastingLoss;
 use serde_json::Value;
 
 use super::{
@@ -99,7 +100,7 @@ async fn list(api: &Api, path: &str, fields: &str, title: fn(&Value) -> String) 
 fn instant(value: &Value) -> Result<i64, String> {
     match (time::parse(value.text("dateTime")), NamedZone::find(value.text("timeZone"))) {
         (Some((local, _)), Some(named)) => Ok(named.zone.to_utc(local)),
-        _ => Err("it has no valid time".to_owned()),
+        _ => Err(LastingLoss::NoValidTime.text().to_owned()),
     }
 }
 
@@ -121,7 +122,7 @@ fn out_of_office(setting: &Value) -> Result<Section, String> {
         Section::out_of_office(Some(Reply { start, end, subject: "", text: "", html, is_restricted }));
     let is_on = section.settings.iter().any(|one| !one.value.is_empty());
     if is_on && plain_text(setting.text("internalReplyMessage")) != plain_text(html) {
-        let reason = "colleagues get the text for external senders here";
+        let reason = LastingLoss::OneReplyText.text();
         section.reduced.push(("the out-of-office text for colleagues".to_owned(), reason.to_owned()));
     }
     Ok(section)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorumail_types::LastingLoss;
 use serde_json::Value;
 
 use super::folders;
@@ -56,7 +57,7 @@ fn translate(mut all: Vec<Value>, account: &Account) -> Section {
             continue;
         }
         if source.is("hasError") {
-            section.lost.push((name, "Exchange reports an error in it".to_owned()));
+            section.lost.push((name, LastingLoss::BrokenAtSource.text().to_owned()));
             continue;
         }
         let (test, unknown) = test(source, account);
@@ -72,13 +73,12 @@ fn translate(mut all: Vec<Value>, account: &Account) -> Section {
             });
         match rule {
             Ok(rule) if is_blocked => {
-                let reason =
-                    "an earlier rule that is lost may stop it; it is in the script, but does not run";
+                let reason = LastingLoss::AfterLostRule.text();
                 section.lost.push((name, reason.to_owned()));
                 rules.push(rule);
             }
             Ok(rule) => {
-                let lack = format!("this action has no equivalent: {}", lacking.join(", "));
+                let lack = LastingLoss::OmittedActions.naming(lacking.join(", "));
                 section.reduced.extend((!lacking.is_empty()).then_some((name, lack)));
                 rules.push(rule);
             }
@@ -126,7 +126,7 @@ fn addresses(recipients: &Value) -> Result<Vec<&str>, String> {
     let all: Vec<&str> = all.collect();
     let is_valid =
         !all.is_empty() && all.iter().all(|address| address.contains('@') && !address.starts_with('/'));
-    if is_valid { Ok(all) } else { Err("it names somebody without a mail address".to_owned()) }
+    if is_valid { Ok(all) } else { Err(LastingLoss::NameWithoutAddress.text().to_owned()) }
 }
 
 fn own_addresses(account: &Account) -> Result<Vec<&str>, String> {
@@ -139,7 +139,7 @@ fn own_addresses(account: &Account) -> Result<Vec<&str>, String> {
 fn predicate(name: &str, value: &Value, account: &Account) -> Result<String, String> {
     let keys: Vec<&str> = value.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     if keys.contains(&"") {
-        return Err(format!("the condition {name:.40} has an empty text"));
+        return Err(LastingLoss::EmptyCondition.naming(format!("{name:.40}")));
     }
     let importance = |level: &str, priorities: [&str; 2]| {
         joined(
@@ -191,7 +191,7 @@ fn predicate(name: &str, value: &Value, account: &Account) -> Result<String, Str
             }
             joined("allof", &bounds)
         }
-        _ => return Err(format!("the condition {name:.40} has no equivalent")),
+        _ => return Err(LastingLoss::UnsupportedCondition.naming(format!("{name:.40}"))),
     })
 }
 
@@ -218,11 +218,11 @@ fn commands(actions: &Value, account: &Account, lacking: &mut Vec<String>) -> Re
             "permanentDelete" => commands.push("discard;".to_owned()),
             "assignCategories" | "markImportance" => lacking.push(name.to_owned()),
             "stopProcessingRules" => {}
-            _ => return Err(format!("the action {name:.40} has no equivalent")),
+            _ => return Err(LastingLoss::UnsupportedAction.naming(format!("{name:.40}"))),
         }
     }
     if commands.is_empty() && !actions.is("stopProcessingRules") {
-        return Err("none of its actions has an equivalent".to_owned());
+        return Err(LastingLoss::NoSupportedAction.text().to_owned());
     }
     Ok(commands)
 }

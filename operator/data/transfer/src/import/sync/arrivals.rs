@@ -24,7 +24,6 @@ use crate::{
         folder_name::is_reserved,
         identity::{Fingerprint, Match, field},
         run::{KEYWORD_RULE, dropped_keywords},
-        server::OVER_LIMIT,
         stream::{End, Place},
     },
     migration::{MAX_MESSAGE, Planned},
@@ -502,9 +501,7 @@ impl Pass<'_> {
         by_hour.retain(|earlier, _| hour - earlier <= 24);
         *by_hour.entry(hour).or_default() += bytes;
         if by_hour.values().sum::<u64>() > limit / 100 * percent {
-            return Err(ImportError::Source(format!(
-                "Gmail's daily download limit is nearly reached{OVER_LIMIT}"
-            )));
+            return Err(ImportError::over_limit("Gmail's daily download limit is nearly reached"));
         }
         self.ledger.put(DOWNLOADED.to_owned(), &by_hour);
         self.ledger.save().await

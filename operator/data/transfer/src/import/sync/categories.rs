@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorumail_inventory::{Item, Kind};
 use quorumail_proto::admin::TargetHeader;
+use quorumail_types::LastingLoss;
 
 use super::{
     Current, Pass,
@@ -83,7 +84,7 @@ impl Pass<'_> {
         }
         for name in unstorable {
             let name = format!("the category {name:?}");
-            self.outcome.miss(Item::new(Kind::Setting, "", &name), "its name is too long for a label");
+            self.outcome.miss(Item::new(Kind::Setting, "", &name), LastingLoss::LabelTooLong.text());
         }
         for messages in all.values_mut() {
             messages.retain(|_, (old, new)| old != new && (old.is_empty() || !self.mode.only_adds));

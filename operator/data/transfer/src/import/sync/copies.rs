@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use quorumail_client::admin::{AdminClient, AdminError};
 use quorumail_proto::admin::{MigrationTarget, OpenTargetRequest};
+use quorumail_types::AdminRefusal;
 use tonic::Code;
 
 use super::{
@@ -20,9 +21,6 @@ use crate::{
     migration::{ATTEMPTS, PAUSE, Planned},
 };
 
-/// Part of a mailnode's refusal while the cluster is below the format level of migrations.
-const TOO_OLD: &str = "needs every mailnode to run this version";
-
 /// `None` if the mailbox does not exist or was deleted, or the cluster is too old to have run a pass.
 pub(super) async fn open(admin: &AdminClient, address: &str) -> Result<Option<MigrationTarget>, ImportError> {
     let mut failures = 0;
@@ -30,7 +28,11 @@ pub(super) async fn open(admin: &AdminClient, address: &str) -> Result<Option<Mi
         match admin.open_target(OpenTargetRequest { address: address.to_owned() }).await {
             Ok(mailbox) => return Ok(Some(mailbox)),
             Err(AdminError::Refused { code: Code::NotFound | Code::Unimplemented, .. }) => return Ok(None),
-            Err(AdminError::Unreachable(reason)) if reason.contains(TOO_OLD) => return Ok(None),
+            Err(AdminError::Unreachable(reason))
+                if AdminRefusal::decode(&reason) == Some(AdminRefusal::TooOldToMigrate) =>
+            {
+                return Ok(None);
+            }
             Err(AdminError::Unreachable(reason)) if failures + 1 < ATTEMPTS => {
                 tracing::warn!(mailbox = address, reason, "waiting for a mailnode");
                 failures += 1;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use quorumail_client::admin::AdminError;
 use quorumail_inventory::{Item, Kind as Group};
 use quorumail_proto::admin::{MergeSettingRequest, merge_setting_request::Kind};
+use quorumail_types::LastingLoss;
 use tonic::Code;
 
 use super::{Current, Pass, Shared};
@@ -142,7 +143,7 @@ impl Pass<'_> {
     ) -> Result<Option<String>, ImportError> {
         let MergeSettingRequest { name, base, value, .. } = request;
         if serde_json::json!(value).to_string().len() > MAX_VALUE {
-            return Ok(Some("it is too large".to_owned()));
+            return Ok(Some(LastingLoss::TooLarge.text().to_owned()));
         }
         let reason = match request.kind() {
             Kind::Script if base.is_empty() => match self.target.script(name).await {

@@ -1,13 +1,13 @@
-//! Why a message is held, in the quarantine or in the queue.
+//! Why a message is in the quarantine.
 //!
 //! Records and the admin API have a reason that cannot gain values, and a text for administrators. The start of that text
-//! marks mail that a rule holds or a recall has taken. Only this module knows the marks.
+//! marks mail that a rule holds or a recall has taken. [`HoldCause`](crate::HoldCause) uses the same marks.
 
 /// Starts the text of a message that a rule holds. Its stored reason is that of a blocked attachment, which older
 /// versions too let only an administrator release.
-const RULE_MARK: &str = "rule ";
+pub(super) const RULE_MARK: &str = "rule ";
 /// Precedes the id of a recall. A semicolon and the earlier text follow if filters held the message too.
-const RECALL_MARK: &str = "recalled: ";
+pub(super) const RECALL_MARK: &str = "recalled: ";
 
 /// Why a message is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl<'a> Recall<'a> {
 }
 
 impl<'a> HoldReason<'a> {
-    /// For `QuarantinedMessage::RULE_PREFIX`; use [`HoldReason::rule_text`].
+    /// For `QuarantinedMessage::RULE_PREFIX`; use [`HoldCause::Rule`](crate::HoldCause::Rule).
     #[doc(hidden)]
     pub const RULE_MARK: &'static str = RULE_MARK;
 
@@ -73,7 +73,7 @@ impl<'a> HoldReason<'a> {
         }
     }
 
-    /// The reason of a held queue entry with this text, if it is a rule or a recall.
+    /// The first cause in this text, if it is a rule or a recall. [`WaitReason`](crate::WaitReason) has all causes.
     pub fn of_queued(text: &'a str) -> Option<Self> {
         Recall::decode(text).map(Self::Recalled).or(text.starts_with(RULE_MARK).then_some(Self::Rule))
     }
