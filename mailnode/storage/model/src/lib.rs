@@ -31,6 +31,7 @@ pub mod mailbox_data;
 mod moves;
 mod op;
 mod operation;
+mod operation_table;
 mod outcome;
 mod parameters;
 mod passkeys;

@@ -11,7 +11,7 @@ use crate::{
     UploadId, command, compression, recall::RecallStep, tagged,
 };
 
-/// What a [`Proposal`] does. All variants but [`Operation::Base`] need [`ACCOUNTS_LEVEL`].
+/// What a [`Proposal`] does. The target, the format level and the body of each variant are in `operation_table.rs`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Operation {
@@ -325,142 +325,6 @@ pub enum DeclaredSetting {
 }
 
 impl Operation {
-    /// The mailbox whose keys it changes in a partition. Such an operation follows the mailbox when it moves.
-    pub fn mailbox(&self) -> Option<MailboxId> {
-        match self {
-            Self::History(HistoryStep::Renew { mailbox, .. }) => Some(*mailbox),
-            Self::WithOrigin { .. } | Self::History(_) => None,
-            Self::Recall(RecallStep::Move { mailbox, .. }) => Some(*mailbox),
-            Self::Recall(RecallStep::Block(_)) | Self::Digest(_) => None,
-            Self::RenameMailbox { .. } | Self::RenameDomain { .. } => None,
-            Self::CountRedirects { mailbox, .. } | Self::ForwardFromQuarantine { mailbox, .. } => {
-                Some(*mailbox)
-            }
-            Self::Base(op) => op.mailbox(),
-            Self::SetLegalHold { mailbox, .. } | Self::RestoreDeletedMessage { mailbox, .. } => {
-                Some(*mailbox)
-            }
-            Self::RestoreDeletedMailbox { .. } | Self::ControlPost { .. } => None,
-            Self::SetKeepPeriod { .. } => None,
-            Self::TrimDraft { mailbox, .. } => Some(*mailbox),
-            Self::CopyKeepPeriod { mailbox, .. } | Self::KeepMessage { mailbox, .. } => Some(*mailbox),
-            Self::SealTotp { .. }
-            | Self::BindSignOn { .. }
-            | Self::RecordSignOn { .. }
-            | Self::ChangePasskeys { .. }
-            | Self::RestoreEnrolment { .. }
-            | Self::ReplaceExtension { .. }
-            | Self::SetStaff { .. }
-            | Self::LapseReference { .. }
-            | Self::RestoreReferences { .. } => None,
-            Self::Guarded { operation, .. } => operation.mailbox(),
-            Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => None,
-            Self::EditMessages { mailbox, .. }
-            | Self::RemoveMessages { mailbox, .. }
-            | Self::SetSpecialUse { mailbox, .. } => Some(*mailbox),
-            Self::WithUpload { operation, .. } => operation.mailbox(),
-        }
-    }
-
-    /// The uploads that it consumes.
-    pub fn uploads(&self) -> Vec<UploadId> {
-        match self {
-            Self::WithOrigin { .. } | Self::CountRedirects { .. } | Self::ForwardFromQuarantine { .. } => {
-                Vec::new()
-            }
-            Self::Base(op) => op.uploads(),
-            Self::SetKeepPeriod { .. } | Self::CopyKeepPeriod { .. } | Self::KeepMessage { .. } => Vec::new(),
-            Self::TrimDraft { .. } => Vec::new(),
-            Self::Recall(_) | Self::History(_) | Self::Digest(_) => Vec::new(),
-            Self::SetLegalHold { .. }
-            | Self::RestoreDeletedMailbox { .. }
-            | Self::RestoreDeletedMessage { .. } => Vec::new(),
-            Self::RenameMailbox { .. } | Self::RenameDomain { .. } => Vec::new(),
-            Self::SealTotp { .. }
-            | Self::BindSignOn { .. }
-            | Self::RecordSignOn { .. }
-            | Self::ChangePasskeys { .. }
-            | Self::RestoreEnrolment { .. }
-            | Self::ReplaceExtension { .. }
-            | Self::SetStaff { .. }
-            | Self::LapseReference { .. }
-            | Self::RestoreReferences { .. } => Vec::new(),
-            Self::Guarded { operation, .. } => operation.uploads(),
-            Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => Vec::new(),
-            Self::EditMessages { .. } | Self::RemoveMessages { .. } | Self::SetSpecialUse { .. } => {
-                Vec::new()
-            }
-            Self::ControlPost { .. } => Vec::new(),
-            Self::WithUpload { upload, .. } => vec![*upload],
-        }
-    }
-
-    /// Whether it is for the directory's group rather than a partition.
-    pub fn is_directory(&self) -> bool {
-        match self {
-            Self::WithOrigin { .. } | Self::CountRedirects { .. } | Self::ForwardFromQuarantine { .. } => {
-                false
-            }
-            Self::Base(op) => op.is_directory(),
-            Self::SetKeepPeriod { .. } => true,
-            Self::CopyKeepPeriod { .. } | Self::KeepMessage { .. } | Self::TrimDraft { .. } => false,
-            Self::Recall(step) => matches!(step, RecallStep::Block(_)),
-            Self::Digest(_) => false,
-            Self::History(step) => matches!(
-                step,
-                HistoryStep::Fork { .. } | HistoryStep::Renewed { .. } | HistoryStep::ReserveIds { .. }
-            ),
-            Self::SetLegalHold { .. } | Self::RestoreDeletedMessage { .. } => false,
-            Self::RestoreDeletedMailbox { .. } => true,
-            Self::RenameMailbox { .. } | Self::RenameDomain { .. } => true,
-            Self::SealTotp { .. }
-            | Self::BindSignOn { .. }
-            | Self::RecordSignOn { .. }
-            | Self::ChangePasskeys { .. }
-            | Self::RestoreEnrolment { .. }
-            | Self::ReplaceExtension { .. }
-            | Self::SetStaff { .. }
-            | Self::LapseReference { .. }
-            | Self::RestoreReferences { .. } => true,
-            Self::Guarded { .. }
-            | Self::EditMessages { .. }
-            | Self::RemoveMessages { .. }
-            | Self::SetSpecialUse { .. } => false,
-            Self::WithUpload { .. } | Self::ControlPost { .. } => false,
-            Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => false,
-        }
-    }
-
-    /// Whether [`Operation::WithUpload`] may wrap it. If so, applying it must store the body or be refused.
-    pub fn takes_body(&self) -> bool {
-        match self {
-            Self::SealTotp { .. }
-            | Self::BindSignOn { .. }
-            | Self::RecordSignOn { .. }
-            | Self::ChangePasskeys { .. }
-            | Self::RestoreEnrolment { .. }
-            | Self::ReplaceExtension { .. }
-            | Self::SetStaff { .. }
-            | Self::LapseReference { .. }
-            | Self::RestoreReferences { .. } => false,
-            Self::RenameMailbox { .. } | Self::RenameDomain { .. } => false,
-            Self::Guarded { operation, .. } => operation.takes_body(),
-            Self::EditMessages { edits, .. } => {
-                edits.iter().any(|edit| matches!(edit, MessageEdit::Append { .. }))
-            }
-            Self::RemoveMessages { .. } | Self::SetSpecialUse { .. } => false,
-            Self::SetBase { .. } | Self::TakeOver { .. } | Self::Demote { .. } => false,
-            Self::WithOrigin { op, .. } => matches!(op, Op::Enqueue(_) | Op::BringBack(_)),
-            Self::CountRedirects { .. } | Self::ControlPost { .. } => false,
-            Self::ForwardFromQuarantine { .. } => true,
-            Self::Digest(step) => !matches!(step, crate::DigestStep::Collect { .. }),
-            Self::SetLegalHold { .. } | Self::RestoreDeletedMailbox { .. } => false,
-            Self::RestoreDeletedMessage { .. } | Self::KeepMessage { .. } | Self::TrimDraft { .. } => true,
-            Self::SetKeepPeriod { .. } | Self::CopyKeepPeriod { .. } => false,
-            Self::Base(_) | Self::WithUpload { .. } | Self::Recall(_) | Self::History(_) => false,
-        }
-    }
-
     /// The same operation with a body that was uploaded before.
     #[must_use]
     pub fn with_upload(self, upload: UploadId, chunks: u32) -> Self {
@@ -503,32 +367,7 @@ impl Proposal {
 
     /// The bytes to propose to a cluster at this format level. `None` if the operation needs a higher one.
     pub fn encode_at(&self, level: u32) -> Option<Bytes> {
-        if level < HISTORY_LEVEL
-            && matches!(
-                self.operation,
-                Operation::History(_)
-                    | Operation::Recall(_)
-                    | Operation::SetKeepPeriod { .. }
-                    | Operation::CopyKeepPeriod { .. }
-                    | Operation::KeepMessage { .. }
-                    | Operation::RestoreEnrolment { .. }
-                    | Operation::ReplaceExtension { .. }
-            )
-        {
-            return None;
-        }
-        if level < crate::GROUPS_LEVEL
-            && matches!(
-                self.operation,
-                Operation::ControlPost { .. } | Operation::Digest(_) | Operation::TrimDraft { .. }
-            )
-        {
-            return None;
-        }
-        if level < crate::GROUPS_LEVEL && matches!(self.operation, Operation::RecordSignOn { .. }) {
-            return None;
-        }
-        if level < crate::PASSKEYS_LEVEL && matches!(self.operation, Operation::ChangePasskeys { .. }) {
+        if level < self.operation.level() {
             return None;
         }
         if level >= ACCOUNTS_LEVEL {

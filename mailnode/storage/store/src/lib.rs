@@ -17,11 +17,14 @@ mod derived;
 mod directory;
 pub mod emails;
 mod error;
+#[doc(hidden)]
+pub mod key_tags;
 mod keys;
 mod lineage;
 mod mailboxes;
 mod moves;
 mod queries;
+mod query_kind;
 mod search;
 mod store;
 mod verification;

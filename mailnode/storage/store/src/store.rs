@@ -366,55 +366,6 @@ impl Store {
         self.try_query_bytes(group, query).unwrap_or_else(|error| failed(group, &error).encode())
     }
 
-    /// As [`Store::query_bytes`], but a [`StoreError::remote_miss`] is returned as an error. Other failures may be.
-    pub fn try_query_bytes(&self, group: u32, query: Bytes) -> Result<Bytes, StoreError> {
-        if let Some((query, is_checked)) = crate::BodyQuery::decode(&query) {
-            let answer = || self.query_body(group, &query, is_checked);
-            return match query {
-                crate::BodyQuery::Locate(mailbox, ..) => self.answer_if_served(group, mailbox, answer),
-                _ => answer(),
-            };
-        }
-        if let Some(query) = crate::SearchQuery::decode(&query) {
-            let answer = || self.search_or_miss(group, &query).map(crate::SearchQuery::encode_reply);
-            return self.answer_if_served(group, query.mailbox, answer);
-        }
-        if let Some(query) = crate::CopyQuery::decode(&query) {
-            return self.answer_if_served(group, query.mailbox, || self.find_copies(group, &query));
-        }
-        if let Some(query) = crate::DigestRowsQuery::decode(&query) {
-            return self.answer_if_served(group, query.mailbox, || self.digest_rows(group, &query));
-        }
-        if let Some((query, provisional)) = crate::emails::EmailQuery::decode(&query) {
-            let reply = || self.emails_or_miss(group, &query, provisional);
-            let answer = || Ok(crate::emails::EmailQuery::encode_reply(&reply()?));
-            return self.answer_if_served(group, query.mailbox, answer);
-        }
-        if let Some(query) = crate::OriginQuery::decode(&query) {
-            return Ok(self.answer_origins(group, &query));
-        }
-        if query == crate::ExpandingPost::QUERY {
-            return self.answer_expanding_posts(group);
-        }
-        if query == crate::Base::QUERY {
-            return Ok([crate::Base::QUERY, &records::encode(&self.base(group)?)[..]].concat().into());
-        }
-        if query == crate::GroupHistory::QUERY {
-            return Ok(self.history(group)?.encode().into());
-        }
-        if query == crate::TakeoverState::QUERY {
-            return Ok(self.answer_takeover(group));
-        }
-        if let Some(query) = crate::MoveQuery::decode(&query) {
-            return Ok(self.query_move(group, &query).encode());
-        }
-        let reply = match Query::decode(&query) {
-            Ok(query) => self.try_query(group, &query)?,
-            Err(error) => Reply::Unreadable(error.to_string()),
-        };
-        Ok(reply.encode())
-    }
-
     /// The directory, answered from memory.
     pub fn directory(&self) -> Directory {
         self.0.directory.clone()

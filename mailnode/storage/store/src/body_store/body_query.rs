@@ -17,10 +17,11 @@ use crate::{
         txn::View,
     },
     keys,
+    query_kind::QueryKind,
 };
 
 /// First byte of these queries and their replies; far above the formats of `Query` and `Reply`.
-const FORMAT: u8 = 128;
+const FORMAT: u8 = QueryKind::Body as u8;
 /// Follows a query whose read checks hashes.
 const CHECKED: &[u8] = &[1];
 const LOCATED: u8 = 0;

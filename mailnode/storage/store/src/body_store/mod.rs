@@ -12,6 +12,7 @@ pub(crate) mod live;
 pub(crate) mod live_count;
 pub(crate) mod presence;
 pub(crate) mod received;
+pub(crate) mod references;
 pub(crate) mod repair;
 pub(crate) mod scrub;
 pub(crate) mod shared_bodies;

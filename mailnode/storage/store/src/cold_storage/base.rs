@@ -13,6 +13,7 @@ use crate::{
     },
     error::Stop,
     keys,
+    query_kind::QueryKind,
 };
 
 /// Earlier bases whose time and log index are remembered.
@@ -35,7 +36,7 @@ pub struct Base {
 
 impl Base {
     /// The query for a group's base, for [`Store::query_bytes`].
-    pub const QUERY: &'static [u8] = &[238];
+    pub const QUERY: &'static [u8] = &[QueryKind::Base as u8];
 
     /// Decodes the reply to [`Base::QUERY`].
     ///

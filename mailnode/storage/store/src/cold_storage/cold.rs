@@ -9,11 +9,11 @@ use bytes::Bytes;
 
 use crate::{
     Base, BodyId, Store, StoreError,
-    body_store::body_table::{self, BodyEntry},
-    database::{
-        records::{self, Posted, Queued},
-        txn::View,
+    body_store::{
+        body_table::{self, BodyEntry},
+        references,
     },
+    database::txn::View,
     keys,
 };
 
@@ -71,14 +71,11 @@ impl Store {
     pub fn undelivered_bodies(&self, group: u32) -> Result<BTreeSet<BodyId>, StoreError> {
         let mut found = BTreeSet::new();
         let Some(view) = self.view(group)? else { return Ok(found) };
-        for tag in [keys::QUEUE, keys::LIST_POST, keys::LIST_HELD, keys::LIST_DIGEST] {
-            view.scan(&[tag], &[tag], &mut |_, value| {
-                let body = match tag {
-                    keys::QUEUE => records::decode::<Queued>(value)?.body,
-                    keys::LIST_DIGEST => records::decode::<crate::DigestPost>(value)?.body,
-                    _ => records::decode::<Posted>(value)?.body,
-                };
-                if found.insert(body) {
+        for tag in references::of_undelivered_mail() {
+            view.scan(&[tag], &[tag], &mut |key, value| {
+                if let Some(body) = references::reference(key, value)?
+                    && found.insert(body)
+                {
                     found.extend(body_table::named(&view, body)?.state.parts);
                 }
                 Ok(ControlFlow::Continue(()))

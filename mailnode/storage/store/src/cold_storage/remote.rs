@@ -27,10 +27,11 @@ use crate::{
         remote_cache::{Key, RemoteCache},
     },
     database::txn::View,
+    query_kind::QueryKind,
 };
 
 /// First byte of a query for which the replica may fetch; the query itself follows.
-const FORMAT: u8 = 230;
+const FORMAT: u8 = QueryKind::MayFetch as u8;
 /// Most messages that are read ahead of a miss.
 pub(crate) const AHEAD_MESSAGES: usize = 512;
 /// Bytes that are read ahead for a client, which may take only the first of them.

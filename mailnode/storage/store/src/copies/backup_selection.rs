@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use crate::{BodyId, MailboxId, body_store::body_table::BodyState, keys, moves};
+use crate::{BodyId, MailboxId, body_store::body_table::BodyState, body_store::references, keys, moves};
 
 /// The pairs that a load takes in its current pass. The first pass takes all that would move with the mailbox, and the
 /// residences. The second takes the entries of the bodies that those pairs refer to, and the third their parts.
@@ -68,7 +68,7 @@ impl StateSelection {
         let is_taken = self
             .mailbox
             .is_some_and(|mailbox| key.first() == Some(&keys::RESIDENCE) || moves::belongs(key, mailbox));
-        if is_taken && let Ok(Some(BodyId(id))) = moves::reference(key, value) {
+        if is_taken && let Ok(Some(BodyId(id))) = references::reference(key, value) {
             self.named.insert(id);
         }
         is_taken

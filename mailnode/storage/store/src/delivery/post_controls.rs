@@ -15,6 +15,7 @@ use crate::{
     delivery::lists,
     error::Stop,
     keys,
+    query_kind::QueryKind,
 };
 
 /// A post whose copies are not all queued yet.
@@ -29,7 +30,7 @@ pub struct ExpandingPost {
 
 impl ExpandingPost {
     /// Asks [`Store::query_bytes`] for all of a partition. Other nodes answer it from format level 6 on.
-    pub const QUERY: &'static [u8] = &[226];
+    pub const QUERY: &'static [u8] = &[QueryKind::ExpandingPosts as u8];
 
     /// Reads the reply to [`ExpandingPost::QUERY`].
     pub fn decode_reply(bytes: &[u8]) -> Option<Vec<Self>> {

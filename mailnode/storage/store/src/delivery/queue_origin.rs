@@ -17,11 +17,12 @@ use crate::{
     delivery::queue_parameters,
     keys,
     queries::answers::MAX_QUEUE_ENTRIES,
+    query_kind::QueryKind,
     tagged::Message,
 };
 
 /// First byte of a query and of its reply.
-const FORMAT: u8 = 210;
+const FORMAT: u8 = QueryKind::Origins as u8;
 
 /// A queue entry and its stored origin.
 pub type EntryWithOrigin = (QueueEntry, Option<QueueOrigin>);

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     FolderId, MailboxId, ModSeq, Store, StoreError, Timestamp, Uid, body_store::body_table::Body,
-    database::records, derived::digests, keys, mailboxes::message_reader::lookup,
+    database::records, derived::digests, keys, mailboxes::message_reader::lookup, query_kind::QueryKind,
 };
 
 /// First byte of the query and of its reply.
-const FORMAT: u8 = 141;
+const FORMAT: u8 = QueryKind::DigestRows as u8;
 /// A reply ends with the row that reaches this size.
 const MAX_REPLY_BYTES: usize = 512 << 10;
 

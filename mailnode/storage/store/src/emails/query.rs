@@ -8,12 +8,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Search, UidSet};
-use crate::{Flags, FolderId, MailboxId, Timestamp, Uid, database::records};
+use crate::{Flags, FolderId, MailboxId, Timestamp, Uid, database::records, query_kind::QueryKind};
 
 /// First byte of a query and of its reply.
-const FORMAT: u8 = 160;
+const FORMAT: u8 = QueryKind::Emails as u8;
 /// First byte of a query that accepts a provisional answer.
-const PROVISIONAL_FORMAT: u8 = 161;
+const PROVISIONAL_FORMAT: u8 = QueryKind::ProvisionalEmails as u8;
 /// Precedes the state of a provisional answer, so that no changes are calculated from it.
 pub const PROVISIONAL_PREFIX: &str = "provisional-";
 

@@ -15,6 +15,7 @@ use crate::{
         txn::{Txn, View},
     },
     keys,
+    query_kind::QueryKind,
 };
 
 // These values decide the replicated state, so they must not change within a format level.
@@ -67,7 +68,7 @@ pub enum Ancestry {
 
 impl GroupHistory {
     /// The query for [`Store::query_bytes`].
-    pub const QUERY: &'static [u8] = &[250];
+    pub const QUERY: &'static [u8] = &[QueryKind::History as u8];
 
     /// Its reply.
     pub fn encode(&self) -> Vec<u8> {

@@ -28,6 +28,7 @@ use crate::{
     },
     mailboxes::folders::Mailbox,
     moves,
+    query_kind::QueryKind,
 };
 
 // These values decide the replicated state, so they must not change within a format level.
@@ -40,7 +41,7 @@ const VISITED_TAGS: [u8; 6] =
 const HOLD_REASON: &str = ListPost::FAILOVER_HOLD;
 
 /// First byte of the query and of its reply.
-const FORMAT: u8 = 234;
+const FORMAT: u8 = QueryKind::Takeover as u8;
 
 /// The latest takeover of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -244,7 +245,7 @@ impl Walk<'_, '_> {
         let holds_all = self.generation.holds_queue;
         due.retain(|to| to.class == QueueClass::Remote && (holds_all || to.next_attempt <= self.state.at));
         for recipient in &mut due {
-            (recipient.class, recipient.last_error) = (QueueClass::Held, HOLD_REASON.to_owned());
+            recipient.hold([crate::HoldCause::Takeover]);
         }
         if !due.is_empty() {
             queue::update(self.txn, self.group, entry.id, &[], due)?;

@@ -9,43 +9,14 @@ use crate::{
         records::{self, Message},
         txn::{View, Visit},
     },
-    keys, mailbox_data,
+    keys::{self, BodyHolder, Owner},
+    mailbox_data,
     mailboxes::{desk, email_history::Event, quarantine::Quarantined, vault::Kept},
 };
 
-/// The replicated tags whose keys start with a mailbox's id and move with it. Its record space moves as well.
-const MOVED_TAGS: [u8; 26] = [
-    keys::HEAD,
-    keys::FOLDER,
-    keys::FOLDER_NAME,
-    keys::MESSAGE,
-    keys::CHANGED,
-    keys::VANISHED,
-    keys::HOLES,
-    keys::MARKED,
-    keys::KEYWORDS,
-    keys::RESTORE,
-    keys::RESERVED,
-    keys::IMPORTED,
-    keys::VAULT,
-    keys::KEPT,
-    keys::QUARANTINE,
-    keys::QUARANTINED,
-    keys::QUARANTINED_IDENTITY,
-    keys::SENT,
-    keys::FLAG_BLOCK,
-    keys::EMAIL_HISTORY,
-    keys::EMAIL_EVENT,
-    keys::MOVED_OUTCOME,
-    keys::REDIRECTED,
-    keys::LEGAL_HOLD,
-    keys::KEEP_PERIOD,
-    keys::KEPT_COPIES,
-];
-
-/// The mailbox whose id follows one of the [`MOVED_TAGS`].
+/// The mailbox whose id follows the tag, if the key moves with it.
 pub(crate) fn keyed_mailbox(key: &[u8]) -> Option<MailboxId> {
-    let (_, rest) = key.split_first().filter(|(tag, _)| MOVED_TAGS.contains(tag))?;
+    let (_, rest) = key.split_first().filter(|(tag, _)| keys::owner_of(**tag) == Some(Owner::Mailbox))?;
     rest.first_chunk::<8>().map(|id| MailboxId(u64::from_be_bytes(*id)))
 }
 
@@ -62,7 +33,7 @@ pub(crate) fn belongs(key: &[u8], mailbox: MailboxId) -> bool {
 pub(crate) fn prefixes(mailbox: MailboxId) -> Vec<Vec<u8>> {
     let space = mailbox_data::space(mailbox);
     let data = [desk::record_key(&space, ""), keys::text(keys::DESK_SPACE, &space)];
-    MOVED_TAGS.into_iter().map(|tag| keys::mailbox(tag, mailbox)).chain(data).collect()
+    keys::of_mailbox().map(|tag| keys::mailbox(tag, mailbox)).chain(data).collect()
 }
 
 /// Visits the keys above `after` that have one of the prefixes, ascending. Returns whether it reached the end.
@@ -124,12 +95,13 @@ pub(super) enum BodyUser {
 impl BodyUser {
     /// `None` for a key of another kind.
     pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<Option<Self>, StoreError> {
-        Ok(match key.first() {
-            Some(&keys::MESSAGE) => Some(Self::Message(records::decode(value)?)),
-            Some(&keys::KEPT) => Some(Self::Kept(records::decode(value)?)),
-            Some(&keys::QUARANTINED) => Some(Self::Quarantined(records::decode(value)?)),
-            Some(&keys::EMAIL_EVENT) => Some(Self::Event(records::decode(value)?)),
-            _ => None,
+        use BodyHolder::{Chunk, DigestPost, MovedBody, Posted, Queued};
+        Ok(match key.first().and_then(|tag| keys::body_holder(*tag)) {
+            Some(BodyHolder::Message) => Some(Self::Message(records::decode(value)?)),
+            Some(BodyHolder::Kept) => Some(Self::Kept(records::decode(value)?)),
+            Some(BodyHolder::Quarantined) => Some(Self::Quarantined(records::decode(value)?)),
+            Some(BodyHolder::Event) => Some(Self::Event(records::decode(value)?)),
+            Some(Queued | Posted | DigestPost | Chunk | MovedBody) | None => None,
         })
     }
 
@@ -158,54 +130,9 @@ impl BodyUser {
     }
 }
 
-/// The body to which a moved key, or an entry of [`keys::MOVED_BODY`], holds a reference.
-pub(crate) fn reference(key: &[u8], value: &[u8]) -> Result<Option<BodyId>, StoreError> {
-    if key.first() == Some(&keys::MOVED_BODY) {
-        return Ok(Some(records::decode::<Body>(value)?.id));
-    }
-    Ok(BodyUser::decode(key, value)?.filter(BodyUser::holds_reference).map(|user| user.body().id))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// A new tag must be added to `MOVED_TAGS`, or here if its keys stay behind when a mailbox moves.
-    #[test]
-    fn every_tag_either_moves_or_stays() {
-        use keys::*;
-        let stays = |tag: u8| {
-            is_local(&[tag])
-                || matches!(
-                    tag,
-                    RECENT..=REMEMBERED
-                        | COUNTERS..=TAGGED
-                        | VAULT_TOTAL
-                        | QUEUE..=BROUGHT_BACK
-                        | QUEUE_PARAMETERS
-                        | BODY..=CHUNKS
-                        | LIST_HEAD..=LIST_OPENED | LIST_DIGEST
-                        | GREYLIST | RECALL_BLOCKS
-                        | REPORT | POST_HOLD
-                        | BASE
-                        | SUCCESSION..=DEMOTION
-                        | RESERVED_ID..=FORK
-                        | RESTORED_MAILBOX..=LAST_HOLD_CHANGE
-                        | PREVIOUS_ADDRESSES..=PREVIOUS_DOMAINS
-                        | PASSWORD..=SIGN_IN_RULES
-                        | SHARED_BODY
-                        | ACL..=SHARE_BINDING | EPOCHS..=STAFF
-                        | SECURITY..=SESSIONS | PASSKEYS
-                        | SEALED_TOTP | SIGN_ON
-                        | MAIL_SETTINGS
-                        | MOVE..=MOVE_CLEANUP
-                )
-        };
-        for tag in (0..=u8::MAX).filter(|tag| is_known(*tag)) {
-            let moves = MOVED_TAGS.contains(&tag) || matches!(tag, DESK_RECORD | DESK_SPACE);
-            assert_ne!(moves, stays(tag), "{tag}");
-        }
-    }
 
     #[test]
     fn the_data_of_a_mailbox_with_a_longer_id_stays() {

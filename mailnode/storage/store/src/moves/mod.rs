@@ -14,7 +14,6 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-pub(crate) use self::layout::reference;
 pub use self::query::{MovePage, MoveQuery, MoveReply};
 pub(crate) use self::{
     admission::{Admission, drop_outcomes},

@@ -27,10 +27,11 @@ use crate::{
     commands::apply,
     database::{records, txn::View},
     keys,
+    query_kind::QueryKind,
 };
 
 /// First byte of a query and of its reply.
-const FORMAT: u8 = 180;
+const FORMAT: u8 = QueryKind::Move as u8;
 /// Most records of a page, and the bytes after which it takes no further one.
 const PAGE_RECORDS: usize = 1000;
 const PAGE_BYTES: usize = 512 << 10;

@@ -9,7 +9,10 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use super::layout::{self, BodyUser};
 use crate::{
     Applied, BodyId, FolderId, MailboxId, MovedRecord, Refusal, Uid,
-    body_store::body_table::{self, Arrived, Body},
+    body_store::{
+        body_table::{self, Arrived, Body},
+        references,
+    },
     database::{
         records,
         txn::{Txn, View},
@@ -111,7 +114,7 @@ fn replace(txn: &mut Txn<'_>, key: Vec<u8>, new: Option<Vec<u8>>) -> Result<bool
         vault::replace_head(txn, old.as_deref(), new.as_deref())?;
     }
     if let Some(old) = &old
-        && let Some(body) = layout::reference(&key, old)?
+        && let Some(body) = references::reference(&key, old)?
     {
         body_table::release(txn, body)?;
     }

@@ -32,11 +32,12 @@ use crate::{
         quarantine::{self, Quarantined},
         recall, vault,
     },
+    query_kind::QueryKind,
     recall::{Criteria, MAX_COPIES},
 };
 
 /// First byte of the query and of its reply.
-const FORMAT: u8 = 142;
+const FORMAT: u8 = QueryKind::Copies as u8;
 /// A step ends after this time.
 const STEP_TIMEOUT: Duration = Duration::from_millis(250);
 /// Records of messages that are in memory at a time.

@@ -8,10 +8,10 @@ use quorumail_text::{TextHits, TextKey};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::{FolderId, MailboxId};
+use crate::{FolderId, MailboxId, query_kind::QueryKind};
 
 /// First byte of the query and of its reply; far above the formats of `Query` and `Reply`.
-const FORMAT: u8 = 140;
+const FORMAT: u8 = QueryKind::Search as u8;
 
 /// Asks for one bounded step of a search in a folder.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

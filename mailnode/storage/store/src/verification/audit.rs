@@ -5,12 +5,9 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use crate::{
     BodyId, FolderId, ListId, MailboxId, Store, StoreError, Usage,
-    body_store::{
-        body_table::BodyEntry,
-        chunks::{self, Chunk},
-    },
+    body_store::{body_table::BodyEntry, chunks, references::reference},
     database::{
-        records::{self, FolderState, MailboxHead, Message, Posted, Queued},
+        records::{self, FolderState, MailboxHead, Message, Posted},
         txn::View,
     },
     delivery::lists::ListHead,
@@ -18,7 +15,7 @@ use crate::{
     mailboxes::{
         flag_blocks::{Block, Overlay},
         message_reader::uid_of,
-        quarantine::{self, Quarantined},
+        quarantine,
         restore::RestoreState,
         vault::{Kept, VaultHead},
     },
@@ -84,10 +81,11 @@ impl Store {
                     .map_or(0, |bytes| u64::from_be_bytes(bytes.try_into().unwrap_or_default()))
             };
             let folder = (MailboxId(number(1)), FolderId(number(9)));
-            if key[0] == keys::MOVED_BODY || moves::keyed_mailbox(key).is_some_and(is_partial) {
-                if let Some(body) = moves::reference(key, value)? {
-                    *references.entry(body).or_default() += 1;
-                } else if key[0] == keys::VAULT {
+            if let Some(body) = reference(key, value)? {
+                *references.entry(body).or_default() += 1;
+            }
+            if moves::keyed_mailbox(key).is_some_and(is_partial) {
+                if key[0] == keys::VAULT {
                     let head: VaultHead = records::decode(value)?;
                     partial.messages += head.messages;
                     partial.bytes += head.bytes;
@@ -106,7 +104,6 @@ impl Store {
                     counted.unseen += u32::from(!message.flags.seen());
                     counted.deleted += u32::from(message.flags.deleted());
                     counted.changes += 1;
-                    *references.entry(message.body.id).or_default() += 1;
                 }
                 keys::CHANGED => folders.entry(folder).or_default().changes -= 1,
                 keys::FLAG_BLOCK => {
@@ -129,23 +126,14 @@ impl Store {
                     counted.messages += 1;
                     counted.bytes += u64::from(message.body.len);
                     counted.oldest = counted.oldest.or(Some(message.deleted_at));
-                    *references.entry(message.body.id).or_default() += 1;
                 }
                 keys::MARKED => folders.entry(folder).or_default().marked += 1,
-                keys::QUEUE => *references.entry(records::decode::<Queued>(value)?.body).or_default() += 1,
-                keys::QUARANTINED => {
-                    *references.entry(records::decode::<Quarantined>(value)?.body).or_default() += 1
-                }
                 keys::QUEUE_PARAMETERS if view.get(&[&[keys::QUEUE], &key[1..]].concat())?.is_none() => {
                     return Err(StoreError::Damaged("parameters belong to no queue entry"));
                 }
                 keys::LIST_POST | keys::LIST_HELD => {
                     let posted: Posted = records::decode(value)?;
-                    *references.entry(posted.body).or_default() += 1;
                     *posts.entry(posted.post.list).or_default() += 1;
-                }
-                keys::LIST_DIGEST => {
-                    *references.entry(records::decode::<crate::DigestPost>(value)?.body).or_default() += 1;
                 }
                 keys::LIST_MEMBER => *subscribers.entry(ListId(number(1))).or_default() += 1,
                 keys::LIST_HEAD => {
@@ -159,10 +147,7 @@ impl Store {
                     }
                     table.insert(BodyId(number(1)), entry);
                 }
-                keys::CHUNK => {
-                    chunks += u64::from(chunks::is_waiting(key));
-                    *references.entry(records::decode::<Chunk>(value)?.body).or_default() += 1;
-                }
+                keys::CHUNK => chunks += u64::from(chunks::is_waiting(key)),
                 _ => {}
             }
             Ok(ControlFlow::Continue(()))

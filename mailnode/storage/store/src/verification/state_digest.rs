@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     BodyId, Capture, HistoryPoint, MailboxId, Store, StoreError,
-    body_store::body_table::BodyState,
+    body_store::{body_table::BodyState, references},
     database::{records, txn::View},
     keys, mailbox_data, moves,
 };
@@ -182,9 +182,9 @@ impl Store {
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        for tag in [keys::MESSAGE, keys::KEPT, keys::QUARANTINED] {
+        for tag in references::of_mailboxes() {
             view.scan(&[tag], &[tag], &mut |key, value| {
-                if moves::reference(key, value)?.is_some_and(|body| wanted.contains(&body)) {
+                if references::reference(key, value)?.is_some_and(|body| wanted.contains(&body)) {
                     owners.extend(moves::keyed_mailbox(key));
                 }
                 Ok(ControlFlow::Continue(()))

@@ -5,20 +5,13 @@
 
 use std::collections::HashSet;
 
-use quorumail_store::{Directory, ListId, MailboxId, MailboxRecord, Store, StoreError};
+use quorumail_store::{Directory, ListId, MailboxId, MailboxRecord, Store, StoreError, key_tags::*};
 
 use super::{
     history::{History, join},
     left_behind::Remainder,
 };
 use crate::restore::was_probe;
-
-/// The first byte of the key of a mailbox's record in the directory.
-const MAILBOX: u8 = 14;
-/// The same for a mailing list.
-const LIST: u8 = 19;
-/// Precedes the key of a directory record that has tagged fields.
-const TAGGED: u8 = 27;
 
 /// What a salvage does about the keys with one first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,49 +30,71 @@ enum Treatment {
     OfCluster(&'static str),
 }
 
-/// The numbers are those of `storage/store/src/keys.rs`, which are part of the stored format.
 fn treatment(tag: u8) -> Option<Treatment> {
     use Treatment::{Bookkeeping, OfAccount, OfCluster, OfName, Salvaged, SalvagedWithAccount};
     Some(match tag {
-        11 | 18 | 21 => OfName("domain settings"),
-        83 => OfCluster("blocks of recalls"),
-        197 => OfName("desk staff"),
+        DOMAIN | DKIM_KEYS | STS_MODE => OfName("domain settings"),
+        RECALL_BLOCKS => OfCluster("blocks of recalls"),
+        STAFF => OfName("desk staff"),
         MAILBOX => OfAccount("account"),
-        LIST | 22 => OfAccount("mailing list"),
-        24 => OfAccount("forwarding"),
-        110 => OfAccount("password"),
-        125 => OfAccount("folder permissions"),
-        170 | 229 => OfAccount("second factor or app passwords"),
-        174 => OfAccount("passkeys"),
-        175 => OfAccount("user's forwarding or sender lists"),
-        195 => OfAccount("ended sessions"),
-        226 => OfAccount("held list posts"),
-        228 => OfAccount("single sign-on"),
-        31 => SalvagedWithAccount("folders"),
-        33 => SalvagedWithAccount("messages"),
-        44 => SalvagedWithAccount("deleted messages"),
-        71 | 73 | 215 => SalvagedWithAccount("list posts"),
-        72 => SalvagedWithAccount("list members"),
-        81 => SalvagedWithAccount("quarantined messages"),
-        135 => SalvagedWithAccount("flags"),
+        LIST | LIST_ARCHIVE => OfAccount("mailing list"),
+        FORWARDING => OfAccount("forwarding"),
+        PASSWORD => OfAccount("password"),
+        ACL => OfAccount("folder permissions"),
+        SECURITY | SEALED_TOTP => OfAccount("second factor or app passwords"),
+        PASSKEYS => OfAccount("passkeys"),
+        MAIL_SETTINGS => OfAccount("user's forwarding or sender lists"),
+        EPOCHS => OfAccount("ended sessions"),
+        POST_HOLD => OfAccount("held list posts"),
+        SIGN_ON => OfAccount("single sign-on"),
+        FOLDER => SalvagedWithAccount("folders"),
+        MESSAGE => SalvagedWithAccount("messages"),
+        KEPT => SalvagedWithAccount("deleted messages"),
+        LIST_POST | LIST_HELD | LIST_DIGEST => SalvagedWithAccount("list posts"),
+        LIST_MEMBER => SalvagedWithAccount("list members"),
+        QUARANTINED => SalvagedWithAccount("quarantined messages"),
+        FLAG_BLOCK => SalvagedWithAccount("flags"),
         // The queue, domain reports, and the records of mailboxes and desks.
-        50 | 95 | 90 | 100 => Salvaged,
+        QUEUE | QUEUE_PARAMETERS | REPORT | DESK_RECORD => Salvaged,
         // The log position, remembered commands, and the state of restores, takeovers and moves.
-        1..=3 | 23 | 25 | 51 | 180..=187 | 230 | 234 | 235 | 243 | 249 => Bookkeeping,
+        POSITION
+        | RECENT
+        | REMEMBERED
+        | FOUNDING
+        | EXPECTED
+        | BROUGHT_BACK
+        | MOVE
+        | UNFINISHED_MOVES
+        | RESIDENCE
+        | MOVE_LOG
+        | MOVED_BODY
+        | MOVED_OUTCOMES_EXPIRY
+        | MOVE_CLEANUP
+        | MOVED_OUTCOME
+        | BASE
+        | SUCCESSION
+        | DEMOTION
+        | RESTORED_MAILBOX
+        | RESERVED_ID => Bookkeeping,
         // The identity of the history, and its forks.
-        250..=254 => Bookkeeping,
+        LAST_COMMAND | HISTORY_EPOCHS | PROPOSER | GENERATION | FORK => Bookkeeping,
         // Derived from the directory's records: names, counts, former addresses and legal holds.
-        10 | 12 | 13 | 15..=17 | 20 | 26 | TAGGED | 126 | 196 | 205 | 206 | 242 | 244 | 245 => Bookkeeping,
+        COUNTERS | DOMAIN_NAME | DOMAIN_USE | ADDRESS | DELETED | PARTITION | LIST_ADDRESS | DELETED_LIST
+        | TAGGED | SHARE_BINDING | ADDRESS_HISTORY | PREVIOUS_ADDRESSES | PREVIOUS_DOMAINS | LEGAL_HOLD
+        | HOLD_CHANGE | LAST_HOLD_CHANGE => Bookkeeping,
         // Derived from folders, messages, lists, quarantines and record spaces.
-        30 | 32 | 34..=43 | 45 | 70 | 74 | 80 | 82 | 101 | 136 | 160..=162 | 238 | 239 => Bookkeeping,
+        HEAD | FOLDER_NAME | CHANGED | VANISHED | HOLES | MARKED | KEYWORDS | DIGESTS | RESTORE
+        | RESERVED | IMPORTED | VAULT | VAULT_TOTAL | LIST_HEAD | LIST_OPENED | QUARANTINE
+        | QUARANTINED_IDENTITY | DESK_SPACE | DIGEST_FAMILY | EMAIL_HISTORY | EMAIL_EVENT | EMAIL_INDEX
+        | DIGESTED | DERIVED_LOADED => Bookkeeping,
         // Keep periods and the counts of kept copies, which come with the deleted messages.
-        246 | 247 => Bookkeeping,
+        KEEP_PERIOD | KEPT_COPIES => Bookkeeping,
         // Sign-in rules, which follow from the account's record.
-        112 => Bookkeeping,
+        SIGN_IN_RULES => Bookkeeping,
         // Bodies, which come with their messages, and temporary uploads.
-        60..=62 | 120 => Bookkeeping,
+        BODY | CHUNK | CHUNKS | SHARED_BODY => Bookkeeping,
         // The greylist, sending counters, login times and browser sessions.
-        85 | 86 | 111 | 171 | 210 => Bookkeeping,
+        GREYLIST | SENT | LOGINS | SESSIONS | REDIRECTED => Bookkeeping,
         _ => return None,
     })
 }
