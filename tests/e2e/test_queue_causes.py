@@ -7,10 +7,11 @@ import subprocess
 import pytest
 
 import mail
-from console import ALICE, BOB, PASSWORD, documents, eventually, mailbox, manifest, passwords
+from console import ADMIN, ALICE, BOB, PASSWORD, documents, eventually, mailbox, manifest, passwords
 from dev import BIN, Dev
 
-FAR, NEAR = "far@elsewhere.test", "near@example.org"
+FAR, NEAR, STOLEN = "far@elsewhere.test", "near@example.org", "stolen@example.org"
+DESK = {"address": "help@example.org", "staff": [{"address": ADMIN, "role": "Admin"}]}
 REVIEW = {"name": "review", "direction": "Outgoing", "when": {"subject": ["review"]}, "then": {"quarantine": True}}
 
 
@@ -28,6 +29,10 @@ def dev(tmp_path_factory):
             mailbox(ALICE, sendingLimits={"recipientsPerHour": 1}),
             mailbox(BOB),
             mailbox(NEAR),
+            mailbox(STOLEN),
+            mailbox(ADMIN),
+            manifest("SupportDesk", "desk", DESK),
+            mailbox("help@example.org"),
         ]
         with Dev(tmp_path_factory.mktemp("dev"), {"all.yaml": documents(resources)}) as running:
             yield running
@@ -72,4 +77,36 @@ def test_mail_that_an_administrator_holds_does_not_show_an_old_error_as_its_caus
     assert row.endswith("held by an administrator")
     assert f"held by an administrator; last attempt: {error}" in run(dev, "queue", "show", queue_id)
     assert waiting(dev, BOB) == [(queue_id, error)]
+    assert f"holds 1 message from {BOB}; the cause of the oldest: held by an administrator" in run(dev, "diagnose", BOB)
     run(dev, "queue", "delete", queue_id)
+
+
+def test_an_administrators_hold_is_added_to_that_of_a_rule(dev):
+    submit(dev, NEAR, FAR, "for review")
+
+    assert [run(dev, "queue", "hold", "--sender", NEAR) for _ in range(2)] == ["1 changed\n", "0 changed\n"]
+
+    [(queue_id, reason)] = waiting(dev, NEAR)
+    assert reason == "rule default/all/review; held by an administrator"
+    run(dev, "queue", "delete", queue_id)
+
+
+def test_a_secured_accounts_mail_stays_held_when_a_recall_or_the_hold_of_a_domain_ends(dev):
+    def reasons():
+        return sorted(reason for _, reason in waiting(dev, STOLEN))
+
+    staff = ("--as", ADMIN, "--reason", "a test")
+    submit(dev, STOLEN, "one@partner.test", "invoice")
+    submit(dev, STOLEN, FAR, "wrong file")
+    eventually(lambda: len(reasons()) == 2)
+    run(dev, "queue", "hold", "--domain", "partner.test")
+    recall = json.loads(run(dev, "-o", "json", "recall", *staff, "--subject", "wrong file"))["id"]
+    run(dev, "queue", "retry", "--sender", STOLEN)
+    eventually(lambda: f"recalled: {recall}" in reasons())
+
+    assert "Messages held: 2\n" in run(dev, "mailbox", "secure", STOLEN)
+    run(dev, "recall", *staff, "--undo", recall)
+    run(dev, "queue", "release", "--domain", "partner.test", status=1)
+
+    assert reasons() == ["the account was secured"] * 2
+    assert run(dev, "queue", "delete", "--sender", STOLEN) == "2 changed\n"

@@ -14,6 +14,7 @@ from test_remote import sink
 pytestmark = pytest.mark.long
 
 AWAY, CHAIR, DORA, FAR = "away@example.org", "chair@club.example", "dora@club.example", "far@elsewhere.test"
+EVE = "eve@club.example"
 PAGE, DECIDE, READ = "/quarantine/?reason=rule", "/quarantine/queued", "/quarantine/queued/read"
 SCRIPT = "<script>alert(1)</script>"
 # The first rule also matches the subject of the desk's own notice.
@@ -39,7 +40,7 @@ def resources(relay_port):
         manifest("MailPolicy", "all", {"rules": yaml.safe_load(RULES)}),
         passwords("club"),
         manifest("MailDomain", "club", {"domain": "club.example"} | home, "club"),
-        *[mailbox(address, "club", **home) for address in ("help@club.example", CHAIR, DORA)],
+        *[mailbox(address, "club", **home) for address in ("help@club.example", CHAIR, DORA, EVE)],
         manifest("MailPolicy", "own", {"rules": yaml.safe_load(CLUB_RULES)} | home, "club"),
         manifest("SupportDesk", "club", club_desk | home, "club"),
     ]
@@ -166,3 +167,14 @@ def test_a_tenant_releases_only_what_its_own_rule_holds(console):
     assert decide(tenant, "release", stopped_by_cluster).status == 403
     assert "1 message released" in decide(tenant, "release", own_entry).visible
     eventually(lambda: is_relayed(console, own))
+
+
+def test_a_tenant_cannot_release_the_mail_of_a_secured_or_suspended_account(console):
+    _, entry = hold(console, DORA, FAR, "minutes")
+    console.apply(mailbox(DORA, "club", suspended=True, clusterRef={"name": "mail", "namespace": "default"}))
+    eventually(lambda: f"the account {DORA} is suspended" in console.tenant.get(PAGE).visible)
+    assert decide(console.tenant, "release", entry).status == 403
+
+    _, entry = hold(console, EVE, FAR, "minutes")
+    console.json("mailbox", "secure", EVE)
+    assert decide(console.tenant, "release", entry).status == 403

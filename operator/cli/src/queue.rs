@@ -125,6 +125,9 @@ struct Recipient {
     last_error: String,
     #[serde(skip)]
     explanation: String,
+    /// The failure that the explanation of a hold leaves out.
+    #[serde(skip)]
+    before_hold: Option<String>,
 }
 
 pub(super) async fn run(target: &Target, format: Format, command: &QueueCommand) -> Result<(), Failure> {
@@ -136,7 +139,7 @@ pub(super) async fn run(target: &Target, format: Format, command: &QueueCommand)
             let class = class.map_or(QueueClass::Unspecified, QueueClass::from);
             let request = ListQueueRequest { class: class.into(), limit: *limit, id: String::new() };
             let (entries, missing) = list(target, request).await?;
-            output::print(format, &entries, |entries| list_table(entries, Timestamp::now()))?;
+            output::print(format, &entries, |entries| list_table(entries, class, Timestamp::now()))?;
             return crate::require_complete(missing);
         }
         QueueCommand::Show { id } => {
@@ -177,7 +180,11 @@ async fn act(client: &AdminClient, action: Action, which: &Which) -> Result<(), 
     let request =
         ActOnQueueRequest { action: action.into(), ids: which.ids.clone(), class: class.into(), sender };
     loop {
-        let batch = client.act_on_queue(request.clone()).await?;
+        let batch = match client.act_on_queue(request.clone()).await {
+            Ok(batch) => batch,
+            Err(error) if totals.entries == 0 => return Err(error.into()),
+            Err(error) => return totals.report(&[]).and(Err(error.into())),
+        };
         totals.entries += u64::from(batch);
         if batch == 0 || which.sender.is_none() || action == Action::Retry {
             break;
@@ -187,12 +194,37 @@ async fn act(client: &AdminClient, action: Action, which: &Which) -> Result<(), 
         eprintln!("warning: the copies of list posts were not selected: {}", sweep::UNSUPPORTED);
     }
     totals.report(&[])?;
+    if let Some(note) = note(client, action, which, totals.entries).await {
+        eprintln!("{note}");
+    }
     // An id that was mistyped must not look like success.
     let asked = which.ids.len() as u64;
     if totals.entries < asked {
-        return Err(Failure::Failed(format!("{} of {asked} not found", asked - totals.entries)));
+        let unchanged = match action {
+            Action::Hold => ", or held already",
+            Action::Release => ", or not held",
+            Action::Retry => ", or waiting for a release",
+            _ => "",
+        };
+        return Err(Failure::Failed(format!("{} of {asked} not found{unchanged}", asked - totals.entries)));
     }
     Ok(())
+}
+
+/// What the number of `changed` entries alone would hide.
+async fn note(client: &AdminClient, action: Action, which: &Which, changed: u64) -> Option<&'static str> {
+    match action {
+        Action::Delete | Action::Bounce if which.sender.is_some() && changed == 0 => {
+            Some("--sender selects only held mail; run `quorumail queue hold --sender` first")
+        }
+        Action::Hold | Action::Delete if changed > 0 => Some("not stopped: mail that is being transmitted"),
+        Action::Release if which.class == Some(Class::Held) => {
+            let held = ListQueueRequest { class: QueueClass::Held.into(), limit: 1, id: String::new() };
+            let is_left = !client.list_queue(held).await.ok()?.is_empty();
+            is_left.then_some("some mail stays held; `quorumail queue list --class held` shows why")
+        }
+        _ => None,
+    }
 }
 
 /// The entries, and the partitions that could not be read.
@@ -204,17 +236,16 @@ async fn list(target: &Target, request: ListQueueRequest) -> Result<(Vec<Entry>,
 impl From<QueueEntry> for Entry {
     fn from(entry: QueueEntry) -> Self {
         let recipients = entry.recipients.into_iter().map(|recipient| Recipient {
-            class: match recipient.class() {
-                QueueClass::Local => "local",
-                QueueClass::Remote => "remote",
-                QueueClass::Bad => "bad",
-                QueueClass::Held => "held",
-                QueueClass::Unspecified => "unknown",
-            },
+            class: class_name(recipient.class()),
             attempts: recipient.attempts,
             next_attempt_at: output::instant(recipient.next_attempt_at),
             last_error: recipient.wait_reason().to_string(),
             explanation: recipient.explanation(),
+            before_hold: recipient
+                .wait_reason()
+                .failure()
+                .filter(|_| recipient.class() == QueueClass::Held)
+                .map(|failure| failure.text.to_owned()),
             address: recipient.address,
         });
         Self {
@@ -225,6 +256,16 @@ impl From<QueueEntry> for Entry {
             size: entry.size,
             partition: entry.partition,
         }
+    }
+}
+
+fn class_name(class: QueueClass) -> &'static str {
+    match class {
+        QueueClass::Local => "local",
+        QueueClass::Remote => "remote",
+        QueueClass::Bad => "bad",
+        QueueClass::Held => "held",
+        QueueClass::Unspecified => "unknown",
     }
 }
 
@@ -241,12 +282,14 @@ fn sender(entry: &Entry) -> String {
     if entry.reverse_path.is_empty() { "<>".to_owned() } else { entry.reverse_path.clone() }
 }
 
-fn list_table(entries: &[Entry], now: Timestamp) -> String {
+/// Each row describes an entry's first recipient in the queue `class`, or else its first.
+fn list_table(entries: &[Entry], class: QueueClass, now: Timestamp) -> String {
     if entries.is_empty() {
         return "no queue entries\n".to_owned();
     }
     let rows = entries.iter().map(|entry| {
-        let first = entry.recipients.first();
+        let first =
+            entry.recipients.iter().find(|to| to.class == class_name(class)).or(entry.recipients.first());
         let more = entry.recipients.len().saturating_sub(1);
         let recipient = first.map_or("-", |recipient| recipient.address.as_str());
         let attempts = entry.recipients.iter().map(|recipient| recipient.attempts).max().unwrap_or(0);
@@ -277,15 +320,17 @@ fn show_table(entry: &Entry, now: Timestamp) -> String {
     );
     text.push('\n');
     let rows = entry.recipients.iter().map(|recipient| {
-        let due = recipient.next_attempt_at.is_some_and(|at| at <= now);
+        let is_idle = [QueueClass::Held, QueueClass::Bad].map(class_name).contains(&recipient.class);
+        let next = recipient.next_attempt_at.filter(|_| !is_idle);
+        let due = next.is_some_and(|at| at <= now);
         [
             recipient.address.clone(),
             recipient.class.to_owned(),
             recipient.attempts.to_string(),
-            if due { "now".to_owned() } else { between(Some(now), recipient.next_attempt_at) },
-            match recipient.last_error.as_str() {
-                error if error.is_empty() || error == recipient.explanation => recipient.explanation.clone(),
-                error => format!("{}; last attempt: {error}", recipient.explanation),
+            if due { "now".to_owned() } else { between(Some(now), next) },
+            match &recipient.before_hold {
+                Some(error) => format!("{}; last attempt: {error}", recipient.explanation),
+                None => recipient.explanation.clone(),
             },
         ]
     });
@@ -319,7 +364,7 @@ mod tests {
             digest: Vec::new(),
             parameters: Vec::new(),
         });
-        let listed = list_table(std::slice::from_ref(&entry), now);
+        let listed = list_table(std::slice::from_ref(&entry), QueueClass::Unspecified, now);
         for part in ["1-42", "remote", "5m", "2.0 KiB", "<>", "a@x.example and 1 more", "451 4.3.0 later"] {
             assert!(listed.contains(part), "{part} is not in\n{listed}");
         }

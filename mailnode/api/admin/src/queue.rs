@@ -125,7 +125,11 @@ pub(crate) async fn act(service: &AdminService, request: ActOnQueueRequest) -> R
         let held = matches!(action, Action::Release | Action::Delete | Action::Bounce);
         class = held.then_some(QueueClass::Held);
         let limit = if action == Action::Retry { ACT_LIMIT } else { SENDER_LIMIT };
-        from_sender(groups, &request.sender, action, held, limit).await?
+        let mut entries = from_sender(groups, &request.sender, action, held, limit).await?;
+        if action == Action::Hold && entries.is_empty() {
+            entries = from_sender(groups, &request.sender, action, true, limit).await?;
+        }
+        entries
     } else if request.ids.is_empty() {
         let class = class.ok_or_else(|| Status::invalid_argument("neither ids nor a class was specified"))?;
         listed(groups, Some(class), ACT_LIMIT, &mut Gaps::default()).await?
@@ -190,6 +194,9 @@ async fn from_sender(
             && let Some(page) = pages.next_page().await?
         {
             for (entry, origin) in page {
+                if action == Action::Hold && held && entry.recipients.iter().all(|to| pinned(to).is_none()) {
+                    continue;
+                }
                 let reason = origin.and_then(|origin| needs_id(groups, &entry, &origin, action));
                 match reason.or_else(|| needs_review(&entry, action)) {
                     None => entries.push((group, entry)),
@@ -226,6 +233,22 @@ fn needs_review(entry: &QueueEntry, action: Action) -> Option<String> {
         .map(QueueRecipient::wait_reason)
         .find(|reason| reason.holds().iter().any(HoldCause::needs_review))?;
     Some(format!("it needs a review ({reason})"))
+}
+
+/// The same for a suspect account's mail. Ending the hold of a domain must not send that.
+fn suspects_sender(chosen: &[QueueRecipient], edit: &Edit) -> Option<String> {
+    let mut reasons = chosen.iter().map(QueueRecipient::wait_reason);
+    let reason = reasons.find(|reason| reason.holds().iter().any(HoldCause::suspects_sender))?;
+    (edit.action == Action::Release && edit.domain.is_some())
+        .then(|| format!("its sender is suspect ({reason})"))
+}
+
+/// The reason with an administrator's hold added, if a tenant's review or the undo of a recall could end it otherwise.
+fn pinned(recipient: &QueueRecipient) -> Option<WaitReason<'static>> {
+    let reason = recipient.wait_reason();
+    let can_end =
+        reason.holds().iter().any(|cause| matches!(cause, HoldCause::Rule(..) | HoldCause::Recall(_)));
+    reason.with(&HoldCause::Administrator).filter(|_| can_end)
 }
 
 async fn in_all_partitions(
@@ -278,7 +301,8 @@ async fn act_on(
     }
     let reason = origin.as_ref().and_then(|origin| needs_id(groups, &entry, origin, action));
     let overrides = reason.is_some();
-    if let Some(reason) = reason.or_else(|| needs_review(&entry, action)).filter(|_| !by_id) {
+    let reason = reason.or_else(|| needs_review(&entry, action)).or_else(|| suspects_sender(&chosen, edit));
+    if let Some(reason) = reason.filter(|_| !by_id) {
         return Ok(Edited::Refused(reason));
     }
     let account = origin.as_ref().and_then(|origin| groups.directory().mailbox(origin.account?));
@@ -301,7 +325,7 @@ async fn act_on(
     for recipient in chosen {
         match action {
             Action::Delete | Action::Bounce => done.push(recipient.address),
-            _ => changed.extend(changed_recipient(groups, &entry, origin.as_ref(), recipient, action, by_id)),
+            _ => changed.extend(changed_recipient(groups, &entry, origin.as_ref(), recipient, edit)),
         }
     }
     if done.is_empty() && changed.is_empty() {
@@ -427,9 +451,9 @@ fn changed_recipient(
     entry: &QueueEntry,
     origin: Option<&QueueOrigin>,
     mut recipient: QueueRecipient,
-    action: Action,
-    by_id: bool,
+    edit: &Edit,
 ) -> Option<QueueRecipient> {
+    let (action, by_id) = (edit.action, edit.by_id);
     let waits_for_a_person = matches!(recipient.class, QueueClass::Held | QueueClass::Bad);
     let now = groups::now();
     // Only a retry that names the entry overrides its schedule.
@@ -439,9 +463,14 @@ fn changed_recipient(
         .map_or(now, |scheduled| scheduled.max(now));
     match action {
         Action::Retry if !waits_for_a_person && due == now => {}
-        Action::Hold if recipient.class != QueueClass::Held => {
-            recipient.class = QueueClass::Held;
-            return Some(recipient);
+        Action::Hold => {
+            let was_held = std::mem::replace(&mut recipient.class, QueueClass::Held) == QueueClass::Held;
+            // The release of a domain could not take this cause back.
+            let reason = pinned(&recipient).filter(|_| !was_held || edit.domain.is_none());
+            if let Some(reason) = &reason {
+                recipient.set_wait_reason(reason);
+            }
+            return (!was_held || reason.is_some()).then_some(recipient);
         }
         Action::Release if waits_for_a_person => {
             let account = origin.map(|origin| origin.address.clone()).or_else(|| recipient.limited_account());

@@ -30,6 +30,11 @@ impl QueueRecipient {
         }
     }
 
+    /// Adds a cause to those of its hold; see [`WaitReason::with`]. Returns whether it did.
+    pub fn add_hold(&mut self, cause: &HoldCause) -> bool {
+        self.wait_reason().with(cause).map(|reason| self.set_wait_reason(&reason)).is_some()
+    }
+
     /// The enhanced status code of the last attempt's failure.
     pub fn status(&self) -> Option<EnhancedStatus> {
         EnhancedStatus::find(self.wait_reason().failure()?.text)

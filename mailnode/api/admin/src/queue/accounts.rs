@@ -89,7 +89,7 @@ impl<'a> SenderPages<'a> {
 }
 
 /// Holds the queued mail that an account has sent or scheduled, and what it forwards to other systems. Returns the number
-/// of entries that were not held before.
+/// of entries that did not have this cause before.
 pub(crate) async fn hold_outgoing(
     groups: &Groups,
     account: &MailboxRecord,
@@ -109,11 +109,17 @@ async fn hold_in(
     account: &MailboxRecord,
     cause: &HoldCause,
 ) -> Result<u32, Status> {
-    let (mut pages, mut count) = (SenderPages::new(groups, group, &account.address, false), 0);
-    while let Some(page) = pages.next_page().await? {
-        let holds: Vec<_> = page.into_iter().map(|found| hold(groups, group, found, cause).boxed()).collect();
-        let held: Vec<bool> = futures::stream::iter(holds).buffer_unordered(AT_ONCE).try_collect().await?;
-        count += held.into_iter().map(u32::from).sum::<u32>();
+    let mut count = 0;
+    // Mail that is held already must not leave when its other cause ends.
+    for is_held in [false, true] {
+        let mut pages = SenderPages::new(groups, group, &account.address, is_held);
+        while let Some(page) = pages.next_page().await? {
+            let holds: Vec<_> =
+                page.into_iter().map(|found| hold(groups, group, found, cause).boxed()).collect();
+            let held: Vec<bool> =
+                futures::stream::iter(holds).buffer_unordered(AT_ONCE).try_collect().await?;
+            count += held.into_iter().map(u32::from).sum::<u32>();
+        }
     }
     Ok(count)
 }
@@ -126,15 +132,19 @@ async fn hold(
 ) -> Result<bool, Status> {
     let is_incoming = origin.is_some_and(|origin| origin.kind.is_incoming());
     let (id, mut changed) = (entry.id, entry.recipients);
-    changed.retain(|to| to.class == QueueClass::Remote || (to.class == QueueClass::Local && !is_incoming));
+    changed.retain_mut(|to| match to.class {
+        QueueClass::Held => to.add_hold(cause),
+        QueueClass::Bad => false,
+        QueueClass::Local if is_incoming => false,
+        QueueClass::Local | QueueClass::Remote => {
+            to.hold([cause.clone()]);
+            true
+        }
+    });
     if changed.is_empty() {
         return Ok(false);
     }
-    let mut to = Vec::new();
-    for recipient in &mut changed {
-        recipient.hold([cause.clone()]);
-        to.push(recipient.address.to_string());
-    }
+    let to = changed.iter().map(|recipient| recipient.address.to_string()).collect();
     let op = Op::UpdateQueue { id, done: Vec::new(), changed };
     match groups.propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT).await {
         Ok(_) => {}

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorumail_access::groups::{Groups, WHOLE_READ_COPIES};
 use quorumail_consensus::GroupId;
 use quorumail_opaque::async_impl;
+use quorumail_pipeline::queue::hold_cause;
 use quorumail_proto::{
     admin::{
         GetHoldCounterRequest, GetHoldCounterResponse, ListRuleHeldRequest, ListRuleHeldResponse,
@@ -136,7 +137,11 @@ fn describe(groups: &Groups, partition: u32, (entry, origin): EntryWithOrigin) -
     let current = origin.as_ref().and_then(|origin| groups.directory().mailbox(origin.account?));
     let account = current.as_ref().map(|account| &account.address);
     let account = account.or(origin.as_ref().map(|origin| &origin.address));
-    let reasons: BTreeSet<String> = held_recipients(&entry).map(|to| to.wait_reason().to_string()).collect();
+    let mut reasons: BTreeSet<String> =
+        held_recipients(&entry).map(|to| to.wait_reason().to_string()).collect();
+    // A release by id overrides a suspension too, so the reviewer must see it.
+    let of_account = origin.as_ref().and_then(|origin| hold_cause(&groups.directory(), &entry, origin));
+    reasons.extend(of_account.map(|cause| cause.to_string()));
     let named = held_recipients(&entry).take(NAMED_RECIPIENTS).map(|to| to.address.to_string());
     message!(RuleHeldEntry {
         id: entry.id.to_string(),

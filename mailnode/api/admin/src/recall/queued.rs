@@ -8,9 +8,7 @@ use quorumail_proto::{
     admin::{MailCopy, MailSelection, SweepMailRequest, SweepMailResponse},
     message,
 };
-use quorumail_store::{
-    HoldCause, Indicators, Op, Query, QueueClass, QueueEntry, Reply, WaitReason, meets_criteria,
-};
+use quorumail_store::{HoldCause, Indicators, Op, Query, QueueClass, QueueEntry, Reply, meets_criteria};
 use tonic::Status;
 
 use super::{RecallService, criteria, period};
@@ -54,28 +52,32 @@ impl RecallService {
         else {
             return Err(Status::internal("the partition returned an unexpected response"));
         };
-        let mark = WaitReason::held([HoldCause::Recall(request.recall.clone())]);
+        let recall = HoldCause::Recall(request.recall.clone());
         let (is_partial, mut released, mut retained) = (entries.len() >= MAX_HELD as usize, 0, 0);
         for mut entry in entries {
             let mut changed = std::mem::take(&mut entry.recipients);
-            changed
-                .retain(|recipient| recipient.class == QueueClass::Held && recipient.wait_reason() == mark);
-            for recipient in &mut changed {
-                recipient.class = QueueClass::Remote;
-                recipient.set_wait_reason(&WaitReason::default());
-            }
+            changed.retain_mut(|to| {
+                let others = to.wait_reason().without(&recall).filter(|_| to.class == QueueClass::Held);
+                let Some(others) = others else { return false };
+                to.set_wait_reason(&others);
+                if others.is_empty() {
+                    to.class = QueueClass::Remote;
+                }
+                true
+            });
             if changed.is_empty() {
                 continue;
             }
             if self.is_retained(group, &entry, request).await? {
                 retained += 1;
             } else {
+                let is_released = changed.iter().any(|to| to.class == QueueClass::Remote);
                 let op = Op::UpdateQueue { id: entry.id, done: Vec::new(), changed };
                 self.groups
                     .propose(group, groups::random_command(), op, Bytes::new(), TIMEOUT)
                     .await
                     .map_err(failed)?;
-                released += 1;
+                released += u32::from(is_released);
             }
         }
         if is_partial {

@@ -11,6 +11,7 @@ const REFUSED_MARK: &str = "refused, and not bounced to an unproven sender: ";
 const MAX_REFUSAL: usize = 500;
 const ACCOUNT_MARK: &str = "the account ";
 const SECURED: &str = "the account was secured";
+const BY_ADMINISTRATOR: &str = "held by an administrator";
 
 const RULE_FAILED: &str = " failed: ";
 const RULE_REFUSES: &str = " refuses it: ";
@@ -43,6 +44,8 @@ pub enum HoldCause {
     Account(String, AccountHold),
     /// An administrator has secured the account.
     Secured,
+    /// An administrator holds it. This is stored only beside a cause that somebody else can end.
+    Administrator,
     /// The previous cluster may have sent it.
     Takeover,
     /// A text that is ambiguous, or from a later version.
@@ -96,6 +99,11 @@ impl HoldCause {
         matches!(self, Self::Rule(..) | Self::Recall(_) | Self::RefusedCopy(_))
     }
 
+    /// Whether the account may be in the hands of an intruder.
+    pub fn suspects_sender(&self) -> bool {
+        matches!(self, Self::SendingLimit { .. } | Self::Secured)
+    }
+
     /// Reads the whole text as one cause; `None` if it does not begin like any.
     pub(super) fn decode(text: &str) -> Option<Self> {
         let unknown = || Self::Unknown(text.to_owned());
@@ -110,6 +118,8 @@ impl HoldCause {
             sending_limit(rest).unwrap_or_else(unknown)
         } else if text == SECURED {
             Self::Secured
+        } else if text == BY_ADMINISTRATOR {
+            Self::Administrator
         } else if text == Self::TAKEOVER_TEXT {
             Self::Takeover
         } else {
@@ -117,10 +127,21 @@ impl HoldCause {
         })
     }
 
-    /// Whether another cause can be read after it. An address or a user's text may itself contain the separator.
+    /// Whether another cause can be read after it. A user's text or a quoted address may contain the separator.
     pub(super) fn has_fixed_end(&self) -> bool {
         use RuleHold::{CopyOutsideNamespace, DangerousCopy, Quarantine};
-        matches!(self, Self::Rule(_, Quarantine | CopyOutsideNamespace | DangerousCopy))
+        let is_plain = |word: &str| !word.contains(['"', ' ']);
+        match self {
+            Self::Rule(_, hold) => matches!(hold, Quarantine | CopyOutsideNamespace | DangerousCopy),
+            Self::Account(account, AccountHold::MayNotSendAs(sender)) => {
+                is_plain(account) && is_plain(sender)
+            }
+            Self::Recall(word) | Self::SendingLimit { account: word, .. } | Self::Account(word, _) => {
+                is_plain(word)
+            }
+            Self::Secured | Self::Administrator | Self::Takeover => true,
+            Self::RefusedCopy(_) | Self::Unknown(_) => false,
+        }
     }
 }
 
@@ -187,6 +208,7 @@ impl fmt::Display for HoldCause {
                 write!(f, "{ACCOUNT_MARK}{address}{words}{sender}")
             }
             Self::Secured => f.write_str(SECURED),
+            Self::Administrator => f.write_str(BY_ADMINISTRATOR),
             Self::Takeover => f.write_str(Self::TAKEOVER_TEXT),
             Self::Unknown(text) => f.write_str(text),
         }

@@ -1,8 +1,8 @@
 //! Why a recipient of a queue entry waits: the codec of its field `last_error`.
 //!
 //! The text is empty, the failure of the last attempt, or a list of hold causes with the rules first. A release keeps
-//! the text until the next attempt, and a hold by an administrator writes none, so only the class says whether the
-//! recipient is held.
+//! the text until the next attempt, and a hold by an administrator usually writes none, so only the class says
+//! whether the recipient is held.
 
 use std::fmt;
 
@@ -40,6 +40,20 @@ impl<'a> WaitReason<'a> {
         Self { holds: causes.into_iter().collect(), failure: None }
     }
 
+    /// The same holds and this one. `None` if it is among them, or could not be read back after them; only an
+    /// administrator of the cluster can end such a hold anyway.
+    pub fn with(&self, cause: &HoldCause) -> Option<WaitReason<'static>> {
+        let is_possible =
+            !self.holds.contains(cause) && self.holds.last().is_none_or(HoldCause::has_fixed_end);
+        is_possible.then(|| WaitReason::held(self.holds.iter().chain([cause]).cloned()))
+    }
+
+    /// The other holds; `None` if this one is not among them.
+    pub fn without(&self, cause: &HoldCause) -> Option<WaitReason<'static>> {
+        let others = self.holds.iter().filter(|other| *other != cause).cloned();
+        self.holds.contains(cause).then(|| WaitReason::held(others))
+    }
+
     /// Whether there has been neither a hold with a cause nor a failed attempt.
     pub fn is_empty(&self) -> bool {
         self.holds.is_empty() && self.failure.is_none()
@@ -74,7 +88,10 @@ impl<'a> WaitReason<'a> {
     /// The text for people. An old failure is not why a held recipient waits.
     pub fn explain(&self, is_held: bool) -> String {
         if is_held && self.holds.is_empty() {
-            "held by an administrator".to_owned()
+            HoldCause::Administrator.to_string()
+        } else if self.holds.iter().any(|cause| matches!(cause, HoldCause::Account(..))) {
+            // The hold outlasts a suspension.
+            format!("{self} (at the time of the hold)")
         } else {
             self.to_string()
         }
@@ -149,6 +166,22 @@ mod tests {
                 assert_eq!(WaitReason::decode(&text), reason);
             }
         }
+    }
+
+    #[test]
+    fn a_cause_is_added_once_and_only_where_it_can_be_read_back() {
+        let mut extended = 0;
+        for (cause, text) in released() {
+            let Some(both) = WaitReason::decode(text).with(&HoldCause::Administrator) else { continue };
+            assert_eq!(
+                WaitReason::decode(&both.to_string()).holds(),
+                [cause.clone(), HoldCause::Administrator]
+            );
+            assert_eq!(both.with(&HoldCause::Administrator), None);
+            assert_eq!(both.without(&cause).unwrap().to_string(), "held by an administrator");
+            extended += 1;
+        }
+        assert_eq!(extended, released().len() - 4, "all but three free texts and a quoted address");
     }
 
     #[test]

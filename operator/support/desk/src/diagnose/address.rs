@@ -50,6 +50,8 @@ pub(super) struct AddressFacts {
     pub(super) kept_until: Option<Timestamp>,
     /// Messages that its sending limit holds.
     pub(super) held_by_limit: usize,
+    /// Why each of its other queued messages is held.
+    pub(super) held_otherwise: Vec<String>,
     /// Quarantined messages, without the recalled ones.
     pub(super) quarantined: usize,
     pub(super) recalled: usize,
@@ -104,7 +106,9 @@ impl AddressFacts {
             tokio::join!(in_time(admin.trace(to)), in_time(admin.trace(from)), of_mailbox, of_list, deleted);
         facts.is_group = of_list.is_some_and(|settings| settings.is_group);
         let (counts, applying) = of_mailbox.unwrap_or_default();
-        (facts.usage, facts.held_by_limit, facts.quarantined, facts.recalled) = counts;
+        let held;
+        (facts.usage, held, facts.quarantined, facts.recalled) = counts;
+        (facts.held_by_limit, facts.held_otherwise) = held_of(&held, owner.as_deref().unwrap_or_default());
         facts.policies = applying;
         facts.kept_until = deleted.map(|deleted| units::instant(deleted.purge_at).unwrap_or(Timestamp::MAX));
         let events = |messages: Vec<Message>| messages.into_iter().flat_map(|message| message.events);
@@ -135,8 +139,11 @@ impl AddressFacts {
     }
 }
 
-/// Usage, messages held by the sending limit, and the filtered and the recalled messages in the quarantine.
-async fn mailbox_facts(admin: &AdminClient, owner: &str) -> (Option<admin::Usage>, usize, usize, usize) {
+/// Usage, the held queue, and the filtered and the recalled messages in the quarantine.
+async fn mailbox_facts(
+    admin: &AdminClient,
+    owner: &str,
+) -> (Option<admin::Usage>, Vec<admin::QueueEntry>, usize, usize) {
     let held = ListQueueRequest {
         class: QueueClass::Held.into(),
         limit: HELD_ENTRIES,
@@ -152,19 +159,26 @@ async fn mailbox_facts(admin: &AdminClient, owner: &str) -> (Option<admin::Usage
         in_time(admin.list_queue(held)),
         in_time(admin.list_quarantined(&quarantine)),
     );
-    let is_limited = |entry: &&admin::QueueEntry| {
-        entry.recipients.iter().any(|recipient| {
-            recipient.wait_reason().limited_account().is_some_and(|account| account.to_lowercase() == owner)
-        })
-    };
     let quarantined = quarantined.map(|page| page.messages).unwrap_or_default();
     let recalled = quarantined.iter().filter_map(hold_reason).filter_map(HoldReason::recall).count();
     (
         usage.and_then(|mut usage| usage.pop()),
-        held.unwrap_or_default().iter().filter(is_limited).count(),
+        held.unwrap_or_default(),
         quarantined.len() - recalled,
         recalled,
     )
+}
+
+/// The number of messages that the owner's sending limit holds, and why each of the owner's other messages is held.
+fn held_of(held: &[admin::QueueEntry], owner: &str) -> (usize, Vec<String>) {
+    let is_owner = |address: &str| address.to_lowercase() == owner;
+    let (limited, others): (Vec<_>, Vec<_>) = held.iter().partition(|entry| {
+        entry.recipients.iter().any(|to| to.wait_reason().limited_account().is_some_and(is_owner))
+    });
+    let own = others.into_iter().filter(|entry| is_owner(&entry.reverse_path));
+    let recipients =
+        own.filter_map(|entry| entry.recipients.iter().find(|to| to.class() == QueueClass::Held));
+    (limited.len(), recipients.map(admin::QueueRecipient::explanation).collect())
 }
 
 async fn policy_findings(admin: &AdminClient, owner: &str, reader: Option<&str>) -> Vec<Finding> {
@@ -339,6 +353,12 @@ fn of_mailbox(facts: &AddressFacts, state: &AddressState, mailbox: &admin::Mailb
         );
         let advice = "If the user wrote this mail, release it from the held queue. If not, reset the password and delete it.";
         found.push(fault(Cause::SendingLimit, text, advice).runbook("SendingLimitExceeded"));
+    }
+    if let Some(oldest) = facts.held_otherwise.first() {
+        let count = messages(facts.held_otherwise.len());
+        let text = format!("the queue holds {count} from {owner}; the cause of the oldest: {oldest}");
+        let advice = "Held mail is not sent until an administrator releases it.";
+        found.push(Finding::warning(Cause::QueueStuck, text, advice).runbook("MailHeld"));
     }
     if facts.throttling_nodes > 0 {
         let text = format!("logins of {owner} are slowed down after many wrong passwords");

@@ -43,6 +43,13 @@ pub(super) fn outbound(evidence: &Evidence<'_>) -> Check {
     let is_relay_failing =
         relay.is_some() && others.is_empty() && newest.result != "delivered" && !is_message_at_fault;
     match attempts.iter().find(|attempt| attempt.result == "delivered") {
+        // Without the MailCluster, it is not known whether that host is the only relay.
+        Some(_) if installation.is_none() && newest.result != "delivered" && !is_message_at_fault => {
+            Check::unknown(
+                format!("mail was sent earlier, but the last attempt ended with: {}", newest.detail),
+                "See `quorumail queue list`, and send another message.",
+            )
+        }
         Some(delivered) if !is_relay_failing => {
             Check::ok(format!("{} accepted mail at {:.0}", delivered.via, delivered.at))
         }
