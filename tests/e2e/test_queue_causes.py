@@ -1,7 +1,6 @@
 """`quorumail queue` and `quorumail diagnose` name every cause for which mail waits (`quorumail dev`)."""
 
 import json
-import socket
 import subprocess
 
 import pytest
@@ -9,18 +8,19 @@ import pytest
 import mail
 from console import ADMIN, ALICE, BOB, PASSWORD, documents, eventually, mailbox, manifest, passwords
 from dev import BIN, Dev
+from scripted_hosts import Host, refuse
 
 FAR, NEAR, STOLEN = "far@elsewhere.test", "near@example.org", "stolen@example.org"
-DESK = {"address": "help@example.org", "staff": [{"address": ADMIN, "role": "Admin"}]}
+DESK = {"address": "help@example.org", "staff": [{"address": ADMIN, "role": "Admin"}], "investigators": [ADMIN]}
+DEFERRAL = "450 4.2.0 later"
 REVIEW = {"name": "review", "direction": "Outgoing", "when": {"subject": ["review"]}, "then": {"quarantine": True}}
 
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    # A bound socket that does not listen refuses every connection.
-    with socket.socket() as relay:
-        relay.bind(("127.0.0.1", 0))
-        smtp = {"relay": {"host": "127.0.0.1", "port": relay.getsockname()[1]}}
+    with Host() as relay:
+        relay.script = refuse("RCPT", DEFERRAL)
+        smtp = {"relay": {"host": "127.0.0.1", "port": relay.port}}
         resources = [
             manifest("MailCluster", "mail", {"partitions": 1, "smtp": smtp}),
             manifest("MailDomain", "example", {"domain": "example.org"}),
@@ -69,7 +69,7 @@ def test_a_sending_limit_is_a_fault_although_a_rule_holds_the_same_message(dev):
 def test_mail_that_an_administrator_holds_does_not_show_an_old_error_as_its_cause(dev):
     submit(dev, BOB, FAR, "hello")
     [(queue_id, error)] = eventually(lambda: waiting(dev, BOB))
-    assert error.startswith("4.4.1 127.0.0.1 ")
+    assert error == DEFERRAL
 
     run(dev, "queue", "hold", queue_id)
 
