@@ -4,15 +4,24 @@ import pwd
 import shutil
 import socket
 import subprocess
+from collections import deque
 from pathlib import Path
 
 import mail
 
+# A port stays free until its server starts, so the kernel may offer it again to the next caller.
+RECENT_PORTS = deque(maxlen=256)
+
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    for _ in range(100):
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            port = probe.getsockname()[1]
+        if port not in RECENT_PORTS:
+            RECENT_PORTS.append(port)
+            return port
+    raise RuntimeError("every free port was given to another server of this test run")
 
 
 class Postfix:
