@@ -1,4 +1,4 @@
-"""SORT and THREAD give the results that Dovecot gives for the same messages."""
+"""SORT, THREAD and loosely written commands give the results that Dovecot gives for the same messages."""
 
 import datetime
 import email.header
@@ -115,6 +115,38 @@ def test_threads_agree_with_dovecot(selected, algorithm):
         ours, theirs = results(selected, command, "THREAD")
         assert ours.count(b"(") > 10
         assert ours == theirs, command
+
+
+LOOSE_COMMANDS = [
+    "UID SEARCH UNSEEN \r\n",
+    "SEARCH SEEN\n",
+    'SEARCH (UNSEEN)(FROM "bob")\r\n',
+    'SEARCH  OR ( FROM "bob"SEEN )( NOT  LARGER "300" ) \n',
+    'UID SEARCH UID "1:20" UNKEYWORD "a" UNKEYWORD \\Seen SINCE " 1-Mar-2026"\r\n',
+    'SEARCH OR FROM a*%\\b FROM "\\bob"\r\n',
+    "SORT ( REVERSE  SIZE )UTF-8 SEEN \r\n",
+    "FETCH 1,3, ( RFC822.SIZE )\r\n",
+    'STATUS "INBOX"(UNSEEN )\r\n',
+]
+
+
+def untagged(client, command):
+    """The responses to a command that is sent as it is, with its line end."""
+    client.send(f"loose {command}".encode())
+    lines = []
+    while (line := client.readline()).startswith(b"* "):
+        lines.append(line)
+    assert line.startswith(b"loose OK"), (command, line)
+    # Dovecot creates a keyword that is searched for, and announces it.
+    return [line for line in lines if not line.startswith((b"* FLAGS", b"* OK"))]
+
+
+def test_loose_syntax_means_what_it_means_to_dovecot(selected):
+    for client in selected:
+        client.noop()
+    for command in LOOSE_COMMANDS:
+        ours, theirs = (untagged(client, command) for client in selected)
+        assert ours == theirs != [], command
 
 
 def test_mistakes_are_refused(selected):

@@ -5,6 +5,9 @@
 //! (`{n+}`) comes without being invited and has to be read and thrown away when it is too long.
 //! Frames keep literals in place, announcement included, and the parser reads them there without copying.
 //!
+//! A line may end in a bare LF, as those of shell scripts do, unless its command has a literal. There, a bare LF means
+//! that the length is wrong or that line ends were converted, and a message would be stored damaged.
+//!
 //! A session reads the literals of APPEND and REPLACE itself, so its framer returns these commands line by line.
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -35,7 +38,7 @@ const KEEP_CAPACITY: usize = 64 * 1024;
 /// What the framer found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
-    /// A whole command, without the CRLF at its end.
+    /// A whole command, without its line end.
     Command(Bytes),
     /// The client waits for `+` before it sends a literal.
     Continue,
@@ -174,7 +177,7 @@ impl Framer {
                         return None;
                     };
                     // The rest of the command may announce another literal that comes uninvited.
-                    let announced = literal(strip_crlf(&self.buffer[..=at]).unwrap_or_default());
+                    let announced = literal(strip_line_end(&self.buffer[..=at]));
                     self.buffer.advance(at + 1);
                     self.reset();
                     if announced.is_some_and(|announced| !self.skip(announced)) {
@@ -197,7 +200,7 @@ impl Framer {
     /// for it. Otherwise the buffer stays as it is.
     pub(crate) fn next_command_if<T>(&mut self, accept: impl FnOnce(&Bytes) -> Option<T>) -> Option<T> {
         let end = find_lf(&self.buffer).filter(|at| *at < self.max_command())? + 1;
-        let line = strip_crlf(&self.buffer[..end]).filter(|line| literal(line).is_none())?;
+        let line = Some(strip_line_end(&self.buffer[..end])).filter(|line| literal(line).is_none())?;
         let accepted = accept(&Bytes::copy_from_slice(line))?;
         self.buffer.advance(end);
         self.reset();
@@ -218,8 +221,7 @@ impl Framer {
         !literal.non_sync || literal.octets <= self.discard_limit()
     }
 
-    /// One line that is no command (an answer to a SASL challenge, DONE), without its CRLF. Err: too long or not
-    /// ended properly.
+    /// One line that is no command (an answer to a SASL challenge, DONE), without its line end. Err: too long.
     pub fn next_line(&mut self) -> Option<Result<Bytes, &'static str>> {
         let limit = self.max_command();
         let Some(at) = find_lf(&self.buffer) else {
@@ -227,20 +229,19 @@ impl Framer {
         };
         let line = self.buffer.split_to(at + 1).freeze();
         self.reset();
-        Some(match strip_crlf(&line) {
-            Some(text) if text.len() <= limit => Ok(line.slice(..text.len())),
-            Some(_) => Err("line too long"),
-            None => Err("lines must end in CRLF"),
-        })
+        let len = strip_line_end(&line).len();
+        Some(if len <= limit { Ok(line.slice(..len)) } else { Err("line too long") })
     }
 
     /// A line of the frame ends at `end` (LF included): the command is whole, or a literal follows.
     fn line(&mut self, end: usize) -> Option<Input> {
-        let Some(line) = strip_crlf(&self.buffer[self.line_start..end]) else {
-            return Some(self.refuse(end, None, false, "lines must end in CRLF"));
-        };
+        let line = strip_line_end(&self.buffer[self.line_start..end]);
         let text_end = self.line_start + line.len();
         let found = literal(line);
+        let has_literal = found.is_some() || self.line_start > 0 || self.in_append;
+        if has_literal && end - text_end < 2 {
+            return Some(self.refuse(end, found, false, "lines before and after a literal must end in CRLF"));
+        }
         if end - self.message > self.max_command() {
             return Some(self.refuse(end, found, false, "command too long"));
         }
@@ -376,8 +377,8 @@ fn find_lf(bytes: &[u8]) -> Option<usize> {
     bytes.iter().position(|&b| b == b'\n')
 }
 
-fn strip_crlf(line: &[u8]) -> Option<&[u8]> {
-    line.strip_suffix(b"\r\n")
+fn strip_line_end(line: &[u8]) -> &[u8] {
+    line.strip_suffix(b"\r\n").or_else(|| line.strip_suffix(b"\n")).unwrap_or(line)
 }
 
 #[cfg(test)]
@@ -470,8 +471,24 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_line_feed_is_refused() {
-        assert!(matches!(commands(b"a NOOP\nb NOOP\r\n")[0], Input::Refused(_)));
+    fn a_bare_line_feed_ends_a_command() {
+        assert_eq!(commands(b"a NOOP\nb NOOP\r\n"), commands(b"a NOOP\r\nb NOOP\r\n"));
+    }
+
+    #[test]
+    fn a_bare_line_feed_beside_a_literal_is_refused_and_the_literal_never_runs() {
+        for command in [
+            "a APPEND x {9}\n",
+            "a APPEND x {9+}\nx LOGOUT\n\n",
+            "a APPEND x {1+}\nx {9+}\nx LOGOUT\n\n",
+            "a APPEND x {3+}\r\nhi\r\n",
+        ] {
+            let found = commands(format!("{command}b NOOP\n").as_bytes());
+            assert!(
+                matches!(&found[..], [Input::Refused(_), Input::Command(b)] if b == "b NOOP"),
+                "{found:?}"
+            );
+        }
     }
 
     proptest! {

@@ -96,7 +96,7 @@ fn items_of(lexer: &mut Lexer<'_>, mut at: Position, items: &mut Vec<Item>) -> P
                 }
                 Position::BeforePart
             }
-            Position::AfterMessage if lexer.peek().is_none() => return Ok(Follows::Nothing),
+            Position::AfterMessage if lexer.rest().iter().all(|b| *b == b' ') => return Ok(Follows::Nothing),
             Position::AfterMessage => Position::BeforeMessage,
             Position::BeforePart => {
                 match lexer.item_word().as_str() {
@@ -111,9 +111,11 @@ fn items_of(lexer: &mut Lexer<'_>, mut at: Position, items: &mut Vec<Item>) -> P
                 items.push(Item::Url(lexer.astring()?));
                 Position::AfterPart
             }
-            Position::AfterPart if lexer.eat(b' ') => Position::BeforePart,
-            Position::AfterPart | Position::InUtf8Message => close(lexer).map(|()| Position::AfterMessage)?,
-            Position::InUtf8Part => close(lexer).map(|()| Position::AfterPart)?,
+            Position::AfterPart if lexer.more() => Position::BeforePart,
+            Position::AfterPart | Position::InUtf8Message => {
+                lexer.close().map(|()| Position::AfterMessage)?
+            }
+            Position::InUtf8Part => lexer.close().map(|()| Position::AfterPart)?,
         };
     }
 }
@@ -135,7 +137,7 @@ fn command(lexer: &mut Lexer<'_>) -> Parsed<Option<Replaced>> {
     if message == Bound::Number(0) {
         return Err(ParseError("message numbers and UIDs start at 1"));
     }
-    lexer.expect(b' ', "REPLACE takes one message and a folder")?;
+    lexer.space().map_err(|_| ParseError("REPLACE takes one message and a folder"))?;
     Ok(Some(Replaced { uid, set: SequenceSet(vec![(message, message)]) }))
 }
 
@@ -157,11 +159,7 @@ pub(super) fn options(lexer: &mut Lexer<'_>) -> Parsed<(Flags, Option<Millis>)> 
 
 fn open(lexer: &mut Lexer<'_>) -> Parsed<()> {
     lexer.space()?;
-    lexer.expect(b'(', "expected a parenthesized list")
-}
-
-fn close(lexer: &mut Lexer<'_>) -> Parsed<()> {
-    lexer.expect(b')', "unterminated list")
+    lexer.open()
 }
 
 fn data(lexer: &mut Lexer<'_>, next: Position) -> Parsed<Follows> {

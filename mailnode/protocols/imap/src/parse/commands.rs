@@ -29,6 +29,7 @@ pub(super) fn command(lexer: &mut Lexer<'_>) -> Parsed<Command> {
         "SETMETADATA" => Command::SetMetadata(metadata::set(lexer)?),
         "NOTIFY" => Command::Notify(notify::notify(lexer)?),
         "SETACL" | "DELETEACL" | "GETACL" | "LISTRIGHTS" | "MYRIGHTS" => super::acl::acl(lexer, &name)?,
+        "ID" => id(lexer)?,
         "CHECK" => Command::Check,
         "CLOSE" => Command::Close,
         "UNSELECT" => Command::Unselect,
@@ -37,9 +38,9 @@ pub(super) fn command(lexer: &mut Lexer<'_>) -> Parsed<Command> {
             lexer.space()?;
             return uid(lexer);
         }
-        "AUTHENTICATE" | "LOGIN" | "ENABLE" | "ID" | "SELECT" | "EXAMINE" | "CREATE" | "DELETE"
-        | "RENAME" | "SUBSCRIBE" | "UNSUBSCRIBE" | "LIST" | "LSUB" | "STATUS" | "APPEND" | "SEARCH"
-        | "FETCH" | "STORE" | "COPY" | "MOVE" | "SORT" | "THREAD" | "XLIST" => {
+        "AUTHENTICATE" | "LOGIN" | "ENABLE" | "SELECT" | "EXAMINE" | "CREATE" | "DELETE" | "RENAME"
+        | "SUBSCRIBE" | "UNSUBSCRIBE" | "LIST" | "LSUB" | "STATUS" | "APPEND" | "SEARCH" | "FETCH"
+        | "STORE" | "COPY" | "MOVE" | "SORT" | "THREAD" | "XLIST" => {
             lexer.space()?;
             return with_arguments(&name, lexer);
         }
@@ -56,7 +57,6 @@ fn with_arguments(name: &str, lexer: &mut Lexer<'_>) -> Parsed<Command> {
             Ok(Command::Login { user, password: sasl::text(&lexer.astring()?).into_owned() })
         }
         "ENABLE" => enable(lexer),
-        "ID" => id(lexer),
         "SELECT" | "EXAMINE" => qresync::select(lexer, name == "EXAMINE"),
         "CREATE" => create(lexer),
         "DELETE" => Ok(Command::Delete(lexer.folder()?)),
@@ -70,7 +70,7 @@ fn with_arguments(name: &str, lexer: &mut Lexer<'_>) -> Parsed<Command> {
         }
         "LIST" | "XLIST" => list(lexer),
         "LSUB" => {
-            let reference = lexer.reference()?;
+            let reference = lexer.pattern()?;
             lexer.space()?;
             Ok(Command::List(List {
                 lsub: true,
@@ -119,7 +119,7 @@ fn on_messages(name: &str, lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> 
             } else {
                 None
             };
-            let (change, silent) = match lexer.store_word().as_str() {
+            let (change, silent) = match lexer.maybe_quoted(|l| Ok(l.store_word()))?.as_str() {
                 "FLAGS" => (FlagChange::Replace, false),
                 "FLAGS.SILENT" => (FlagChange::Replace, true),
                 "+FLAGS" => (FlagChange::Add, false),
@@ -128,7 +128,6 @@ fn on_messages(name: &str, lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> 
                 "-FLAGS.SILENT" => (FlagChange::Remove, true),
                 _ => return Err(ParseError("STORE requires FLAGS, +FLAGS or -FLAGS")),
             };
-            lexer.space()?;
             let flags = flags(lexer)?;
             Ok(Command::Store(Store { uid, set, change, silent, flags, unchanged_since }))
         }
@@ -146,13 +145,15 @@ fn modifier(lexer: &mut Lexer<'_>, known: &str) -> Parsed<u64> {
     lexer.number64()
 }
 
-/// With or without parentheses. RFC 9051 9 (store-att-flags).
+/// With the space before them, and with or without parentheses. RFC 9051 9 (store-att-flags). As in Dovecot, there may
+/// be none in both forms.
 fn flags(lexer: &mut Lexer<'_>) -> Parsed<Flags> {
-    if lexer.peek() == Some(b'(') {
+    if lexer.peek_list().is_some() {
+        lexer.space()?;
         return Ok(lexer.list(Lexer::flag)?.into_iter().collect());
     }
-    let mut flags = Flags::from([lexer.flag()?]);
-    while lexer.eat(b' ') {
+    let mut flags = Flags::new();
+    while lexer.more() {
         flags.insert(lexer.flag()?);
     }
     Ok(flags)
@@ -160,7 +161,7 @@ fn flags(lexer: &mut Lexer<'_>) -> Parsed<Flags> {
 
 fn authenticate(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     let mechanism = lexer.word()?;
-    let initial = if lexer.eat(b' ') { Some(initial_response(&lexer.astring()?)?) } else { None };
+    let initial = if lexer.more() { Some(initial_response(&lexer.astring()?)?) } else { None };
     Ok(Command::Authenticate { mechanism, initial })
 }
 
@@ -174,27 +175,21 @@ fn initial_response(text: &Bytes) -> Parsed<Vec<u8>> {
 
 fn enable(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     let mut names = vec![lexer.word()?];
-    while lexer.eat(b' ') {
+    while lexer.more() {
         names.push(lexer.word()?);
     }
     Ok(Command::Enable(names))
 }
 
-/// RFC 2971 3.1: NIL, or pairs of a string and a string or NIL.
+/// RFC 2971 3.1: NIL, or pairs of a string and a string or NIL. Dovecot also accepts atoms, and no argument.
 fn id(lexer: &mut Lexer<'_>) -> Parsed<Command> {
-    if lexer.peek() == Some(b'(') {
-        lexer.list(|l| match l.peek() {
-            Some(b'"' | b'{') => l.string().map(drop),
-            _ => nil(l),
-        })?;
-    } else {
-        nil(lexer)?;
+    if lexer.peek_list().is_some() {
+        lexer.space()?;
+        lexer.list(Lexer::astring)?;
+    } else if lexer.more() && lexer.word()? != "NIL" {
+        return Err(ParseError("expected a list or NIL"));
     }
     Ok(Command::Id)
-}
-
-fn nil(lexer: &mut Lexer<'_>) -> Parsed<()> {
-    if lexer.word()? == "NIL" { Ok(()) } else { Err(ParseError("expected a string or NIL")) }
 }
 
 /// RFC 4978 3.
@@ -211,8 +206,8 @@ fn compress(lexer: &mut Lexer<'_>) -> Parsed<Command> {
 fn create(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     let folder = lexer.folder()?;
     let mut special_use = Vec::new();
-    if lexer.eat(b' ') {
-        lexer.expect(b'(', "expected a parenthesized list")?;
+    if lexer.more() {
+        lexer.open()?;
         if lexer.word()? != "USE" {
             return Err(ParseError("unknown CREATE parameter"));
         }
@@ -221,7 +216,7 @@ fn create(lexer: &mut Lexer<'_>) -> Parsed<Command> {
             l.expect(b'\\', "a special-use attribute must start with \\")?;
             special_use_of(&l.word()?).ok_or(ParseError("unknown special-use attribute"))
         })?;
-        lexer.expect(b')', "unterminated list")?;
+        lexer.close()?;
     }
     Ok(Command::Create { folder, special_use })
 }
@@ -259,7 +254,7 @@ fn list(lexer: &mut Lexer<'_>) -> Parsed<Command> {
         list.return_subscribed = list.select_subscribed;
         lexer.space()?;
     }
-    list.reference = lexer.reference()?;
+    list.reference = lexer.pattern()?;
     lexer.space()?;
     if lexer.peek() == Some(b'(') {
         list.extended = true;
@@ -267,7 +262,7 @@ fn list(lexer: &mut Lexer<'_>) -> Parsed<Command> {
     } else {
         list.patterns = vec![lexer.pattern()?];
     }
-    if lexer.eat(b' ') {
+    if lexer.more() {
         list.extended = true;
         if lexer.word()? != "RETURN" {
             return Err(ParseError("expected RETURN"));

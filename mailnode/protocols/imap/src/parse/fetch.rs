@@ -98,6 +98,7 @@ fn section(lexer: &mut Lexer<'_>, peek: bool) -> Parsed<FetchItem> {
         "HEADER.FIELDS" | "HEADER.FIELDS.NOT" => {
             lexer.space()?;
             let names = lexer.list(Lexer::field_name)?;
+            lexer.skip_spaces();
             if names.is_empty() {
                 return Err(ParseError("HEADER.FIELDS requires a field name"));
             }
@@ -130,8 +131,13 @@ fn binary_section(lexer: &mut Lexer<'_>, name: &str, peek: bool) -> Parsed<BodyS
 
 /// RFC 8970 4.1: LAZY permits NIL, which is never needed here.
 fn preview(lexer: &mut Lexer<'_>) -> Parsed<FetchItem> {
-    if lexer.eat_word(" (LAZY") {
-        lexer.expect(b')', "unknown PREVIEW modifier")?;
+    // Any other list holds the modifiers of the FETCH.
+    if lexer.peek_list().and_then(|list| list.get(..4)).is_some_and(|word| word.eq_ignore_ascii_case(b"LAZY"))
+    {
+        lexer.space()?;
+        if lexer.list(Lexer::word)? != ["LAZY"] {
+            return Err(ParseError("unknown PREVIEW modifier"));
+        }
     }
     Ok(FetchItem::Preview)
 }
@@ -163,8 +169,8 @@ fn partial(lexer: &mut Lexer<'_>, label: &mut String) -> Parsed<Option<(u32, u32
     let mut partial = None;
     if lexer.eat(b'<') {
         let offset = lexer.number64()?;
-        lexer.expect(b'.', "a partial range must have the form <offset.length>")?;
-        let length = lexer.number64()?;
+        // Dovecot reads `<offset>` as the rest of the section.
+        let length = if lexer.eat(b'.') { lexer.number64()? } else { u64::MAX };
         lexer.expect(b'>', "a partial range must have the form <offset.length>")?;
         if length == 0 {
             return Err(ParseError("a partial range must not be empty"));

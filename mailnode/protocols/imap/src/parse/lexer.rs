@@ -1,4 +1,8 @@
 //! Words of the grammar: atoms, strings, numbers, sets, flags, folder names. RFC 9051 9.
+//!
+//! The grammar has exactly one space between arguments, but scripts that were written against Dovecot rely on its
+//! tolerance. So spaces may be repeated, may end a command or pad a list, and may be missing after `)` or a quoted
+//! string. Parsers get that by reading spaces and parentheses only through the methods for them.
 
 use bytes::Bytes;
 
@@ -21,13 +25,15 @@ pub(crate) const SYSTEM_FLAGS: [&str; 5] = ["\\Answered", "\\Flagged", "\\Delete
 pub(super) struct Lexer<'a> {
     frame: &'a Bytes,
     at: usize,
+    /// The end of the last list or quoted string, where an argument may follow without a space.
+    delimited_at: Option<usize>,
     /// Whether folder names are UTF-8 instead of modified UTF-7.
     pub(super) utf8: bool,
 }
 
 impl<'a> Lexer<'a> {
     pub(super) fn new(frame: &'a Bytes) -> Self {
-        Self { frame, at: 0, utf8: false }
+        Self { frame, at: 0, delimited_at: None, utf8: false }
     }
 
     pub(super) fn peek(&self) -> Option<u8> {
@@ -45,11 +51,15 @@ impl<'a> Lexer<'a> {
         here
     }
 
-    /// Takes `text` if it is next, in any case.
-    pub(super) fn eat_word(&mut self, text: &str) -> bool {
-        let here =
-            self.rest().get(..text.len()).is_some_and(|next| next.eq_ignore_ascii_case(text.as_bytes()));
-        self.at += if here { text.len() } else { 0 };
+    /// Takes `word` and the spaces after it, if both are next. Case is ignored.
+    pub(super) fn eat_word(&mut self, word: &str) -> bool {
+        let here = self.rest().split_at_checked(word.len()).is_some_and(|(next, after)| {
+            next.eq_ignore_ascii_case(word.as_bytes()) && after.starts_with(b" ")
+        });
+        if here {
+            self.at += word.len();
+            self.skip_spaces();
+        }
         here
     }
 
@@ -57,13 +67,63 @@ impl<'a> Lexer<'a> {
         if self.eat(byte) { Ok(()) } else { Err(ParseError(why)) }
     }
 
-    /// Exactly one space, as the grammar has it.
-    pub(super) fn space(&mut self) -> Parsed<()> {
-        self.expect(b' ', "missing argument")
+    /// Returns whether there were any.
+    pub(super) fn skip_spaces(&mut self) -> bool {
+        !self.take_while(|b| b == b' ').is_empty()
     }
 
-    pub(super) fn end(&self) -> Parsed<()> {
+    /// Takes the separator after an argument, and returns whether the command or the list has another argument.
+    pub(super) fn more(&mut self) -> bool {
+        let is_separated = self.skip_spaces() || self.delimited_at == Some(self.at);
+        is_separated && !matches!(self.peek(), None | Some(b')'))
+    }
+
+    /// The separator before a required argument.
+    pub(super) fn space(&mut self) -> Parsed<()> {
+        if self.more() { Ok(()) } else { Err(ParseError("missing argument")) }
+    }
+
+    pub(super) fn end(&mut self) -> Parsed<()> {
+        self.skip_spaces();
         if self.at >= self.frame.len() { Ok(()) } else { Err(ParseError("too many arguments")) }
+    }
+
+    /// The start of a list.
+    pub(super) fn open(&mut self) -> Parsed<()> {
+        self.expect(b'(', "expected a parenthesized list")?;
+        self.skip_spaces();
+        Ok(())
+    }
+
+    /// Takes the end of a list if it is next.
+    pub(super) fn eat_close(&mut self) -> bool {
+        let here = without_spaces(self.rest()).starts_with(b")");
+        if here {
+            self.skip_spaces();
+            self.at += 1;
+            self.delimited_at = Some(self.at);
+        }
+        here
+    }
+
+    pub(super) fn close(&mut self) -> Parsed<()> {
+        if self.eat_close() { Ok(()) } else { Err(ParseError("unterminated list")) }
+    }
+
+    /// If the next argument is a list, the command from its first item on. Takes nothing.
+    pub(super) fn peek_list(&self) -> Option<&'a [u8]> {
+        without_spaces(self.rest()).strip_prefix(b"(").map(without_spaces)
+    }
+
+    /// Reads something that the grammar has only without quotes, with or without them.
+    pub(super) fn maybe_quoted<T>(&mut self, read: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
+        let is_quoted = self.eat(b'"');
+        let value = read(self)?;
+        if is_quoted {
+            self.expect(b'"', "unterminated quoted string")?;
+            self.delimited_at = Some(self.at);
+        }
+        Ok(value)
     }
 
     fn take_while(&mut self, wanted: impl Fn(u8) -> bool) -> &'a [u8] {
@@ -131,14 +191,17 @@ impl<'a> Lexer<'a> {
             let byte = self.peek().ok_or(ParseError("unterminated quoted string"))?;
             self.at += 1;
             match byte {
-                b'"' => return Ok(out),
-                b'\\' => match self.peek() {
-                    Some(escaped @ (b'"' | b'\\')) => {
+                b'"' => {
+                    self.delimited_at = Some(self.at);
+                    return Ok(out);
+                }
+                // The grammar escapes only `"` and `\`. Dovecot drops the backslash before any character.
+                b'\\' => {
+                    if let Some(escaped @ (b'"' | b'\\')) = self.peek() {
                         self.at += 1;
                         out.push(escaped);
                     }
-                    _ => return Err(ParseError("only \" and \\ may follow a \\")),
-                },
+                }
                 b'\r' | b'\n' => return Err(ParseError("unterminated quoted string")),
                 byte => out.push(byte),
             }
@@ -163,12 +226,13 @@ impl<'a> Lexer<'a> {
         Ok(self.frame.slice(start..end))
     }
 
+    /// Beyond the grammar, `%`, `*` and `\` need no quotes.
     pub(super) fn astring(&mut self) -> Parsed<Bytes> {
         match self.peek() {
             Some(b'"' | b'{') => self.string(),
             _ => {
                 let start = self.at;
-                if self.take_while(astring_char).is_empty() {
+                if self.take_while(|b| astring_char(b) || matches!(b, b'%' | b'*' | b'\\')).is_empty() {
                     return Err(ParseError("missing argument"));
                 }
                 Ok(self.frame.slice(start..self.at))
@@ -187,21 +251,16 @@ impl<'a> Lexer<'a> {
         folder_name(self.text()?, self.utf8)
     }
 
-    /// The reference of LIST, which is mostly empty.
-    pub(super) fn reference(&mut self) -> Parsed<String> {
-        Ok(pattern_name(self.text()?, self.utf8))
-    }
-
     /// A folder name, or the empty name that stands for the server.
     pub(super) fn folder_or_empty(&mut self) -> Parsed<String> {
         let text = self.text()?;
         if text.is_empty() { Ok(text) } else { folder_name(text, self.utf8) }
     }
 
-    /// A name in a list of header fields: RFC 5322 3.6.8 without what would need quoting in the answer.
+    /// A name in a list of header fields, if it needs no quoting in the answer.
     pub(super) fn field_name(&mut self) -> Parsed<String> {
         let name = self.text()?;
-        let fits = !name.is_empty() && name.bytes().all(|b| atom_char(b) && b != b':');
+        let fits = !name.is_empty() && name.bytes().all(atom_char);
         if fits { Ok(name) } else { Err(ParseError("invalid header field name")) }
     }
 
@@ -215,20 +274,9 @@ impl<'a> Lexer<'a> {
         self.at = self.frame.len();
     }
 
-    /// A pattern of LIST: an astring in which `%` and `*` may stand unquoted.
+    /// The reference or a pattern of LIST.
     pub(super) fn pattern(&mut self) -> Parsed<String> {
-        let raw = match self.peek() {
-            Some(b'"' | b'{') => self.string()?,
-            _ => {
-                let start = self.at;
-                if self.take_while(|b| astring_char(b) || matches!(b, b'%' | b'*')).is_empty() {
-                    return Err(ParseError("missing pattern"));
-                }
-                self.frame.slice(start..self.at)
-            }
-        };
-        let text = String::from_utf8(raw.into()).map_err(|_| ParseError("pattern is not valid UTF-8"))?;
-        Ok(pattern_name(text, self.utf8))
+        Ok(pattern_name(self.text()?, self.utf8))
     }
 
     pub(super) fn sequence_set(&mut self) -> Parsed<SequenceSet> {
@@ -240,7 +288,8 @@ impl<'a> Lexer<'a> {
             let first = self.bound()?;
             let last = if self.eat(b':') { self.bound()? } else { first };
             ranges.push((first, last));
-            if !self.eat(b',') {
+            // A script that joins numbers in a loop leaves a comma at the end.
+            if !self.eat(b',') || !matches!(self.peek(), Some(b'0'..=b'9' | b'*')) {
                 return Ok(SequenceSet(ranges));
             }
         }
@@ -272,17 +321,16 @@ impl<'a> Lexer<'a> {
 
     /// `(` and items with a space between them and `)`; may be empty.
     pub(super) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Parsed<T>) -> Parsed<Vec<T>> {
-        self.expect(b'(', "expected a parenthesized list")?;
+        self.open()?;
         let mut out = Vec::new();
-        if self.eat(b')') {
+        if self.eat_close() {
             return Ok(out);
         }
         loop {
             out.push(item(self)?);
-            if self.eat(b')') {
-                return Ok(out);
+            if !self.more() {
+                return self.close().map(|()| out);
             }
-            self.expect(b' ', "unterminated list")?;
         }
     }
 }
@@ -307,6 +355,10 @@ fn folder_name(wire: String, utf8: bool) -> Parsed<String> {
 /// RFC 9051 6.3.9: a pattern that is not accepted is silently ignored. No folder has NUL in its name.
 fn pattern_name(wire: String, utf8: bool) -> String {
     folder_name(wire, utf8).unwrap_or_else(|_| "\0".to_owned())
+}
+
+fn without_spaces(bytes: &[u8]) -> &[u8] {
+    &bytes[bytes.iter().take_while(|b| **b == b' ').count()..]
 }
 
 fn atom_char(byte: u8) -> bool {

@@ -53,7 +53,7 @@ fn folder(lexer: &mut Lexer<'_>) -> Parsed<Option<String>> {
 
 /// Reads a list of options and the space after it, if there is one. A list of entries never starts with a letter.
 fn options(lexer: &mut Lexer<'_>, get: &mut GetMetadata) -> Parsed<()> {
-    if !matches!(lexer.rest(), [b'(', first, ..] if first.is_ascii_alphabetic()) {
+    if !matches!(lexer.peek_list(), Some([first, ..]) if first.is_ascii_alphabetic()) {
         return Ok(());
     }
     lexer.list(|lexer| {

@@ -28,7 +28,7 @@ pub(super) fn notify(lexer: &mut Lexer<'_>) -> Parsed<Option<NotifySet>> {
         if is_selected && std::mem::replace(&mut has_selected, true) {
             return Err(ParseError("only one event group may name the selected folder"));
         }
-        if !lexer.eat(b' ') {
+        if !lexer.more() {
             return Ok(Some(set));
         }
     }
@@ -36,7 +36,7 @@ pub(super) fn notify(lexer: &mut Lexer<'_>) -> Parsed<Option<NotifySet>> {
 
 /// Adds an event group to `set`, and returns whether it is that of the selected folder.
 fn group(lexer: &mut Lexer<'_>, set: &mut NotifySet) -> Parsed<bool> {
-    lexer.expect(b'(', "expected an event group")?;
+    lexer.open()?;
     let word = lexer.word()?;
     lexer.space()?;
     let filter = match word.as_str() {
@@ -48,7 +48,7 @@ fn group(lexer: &mut Lexer<'_>, set: &mut NotifySet) -> Parsed<bool> {
         _ => return Err(ParseError("unknown NOTIFY filter")),
     };
     let (events, items) = events(lexer, &mut set.unsupported)?;
-    lexer.expect(b')', "unterminated event group")?;
+    lexer.close()?;
     let Some(filter) = filter else {
         if events.names || events.subscriptions || events.folder_metadata || events.server_metadata {
             return Err(ParseError("only message events apply to the selected folder"));
@@ -83,7 +83,7 @@ fn events(lexer: &mut Lexer<'_>, unsupported: &mut bool) -> Parsed<(NotifyEvents
         match lexer.word()?.as_str() {
             "MESSAGENEW" => {
                 events.messages = true;
-                if lexer.rest().starts_with(b" (") {
+                if lexer.peek_list().is_some() {
                     lexer.space()?;
                     items = fetch::items(lexer)?;
                 }

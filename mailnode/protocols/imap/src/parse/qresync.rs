@@ -9,7 +9,7 @@ use crate::{
 pub(super) fn select(lexer: &mut Lexer<'_>, read_only: bool) -> Parsed<Command> {
     let folder = lexer.folder()?;
     let (mut condstore, mut known) = (false, None);
-    if lexer.eat(b' ') {
+    if lexer.more() {
         lexer.list(|l| {
             match l.word()?.as_str() {
                 "CONDSTORE" => condstore = true,
@@ -28,7 +28,7 @@ pub(super) fn select(lexer: &mut Lexer<'_>, read_only: bool) -> Parsed<Command> 
 /// ` (uidvalidity modseq [known-uids] [(numbers uids)])`
 fn qresync(lexer: &mut Lexer<'_>) -> Parsed<Qresync> {
     lexer.space()?;
-    lexer.expect(b'(', "expected a parenthesized list")?;
+    lexer.open()?;
     let uid_validity = lexer.number()?;
     lexer.space()?;
     let mod_seq = lexer.number64()?;
@@ -39,23 +39,23 @@ fn qresync(lexer: &mut Lexer<'_>) -> Parsed<Qresync> {
         sample_numbers: Vec::new(),
         sample_uids: Vec::new(),
     };
-    let mut more = lexer.eat(b' ');
+    let mut more = lexer.more();
     if more && lexer.peek() != Some(b'(') {
         // The grammar excludes `*` here, but clients send `1:*` and its meaning is clear.
         known.known_uids = Some(lexer.sequence_set()?.ranges(u32::MAX));
-        more = lexer.eat(b' ');
+        more = lexer.more();
     }
     if more {
-        lexer.expect(b'(', "expected a parenthesized list")?;
+        lexer.open()?;
         known.sample_numbers = sample(lexer)?;
         lexer.space()?;
         known.sample_uids = sample(lexer)?;
-        lexer.expect(b')', "unterminated list")?;
+        lexer.close()?;
         if count(&known.sample_numbers) != count(&known.sample_uids) {
             return Err(ParseError("the sequence match data needs as many UIDs as sequence numbers"));
         }
     }
-    lexer.expect(b')', "unterminated list")?;
+    lexer.close()?;
     Ok(known)
 }
 
@@ -74,7 +74,7 @@ fn count(ranges: &[(u32, u32)]) -> u64 {
 /// The modifiers of a FETCH, if any follow: CHANGEDSINCE, and whether VANISHED is among them.
 pub(super) fn fetch_modifiers(lexer: &mut Lexer<'_>, uid: bool) -> Parsed<(Option<u64>, bool)> {
     let (mut changed_since, mut vanished) = (None, false);
-    if lexer.eat(b' ') {
+    if lexer.more() {
         lexer.list(|l| {
             match l.word()?.as_str() {
                 "CHANGEDSINCE" => {

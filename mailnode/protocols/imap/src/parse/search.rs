@@ -5,7 +5,7 @@
 
 use super::{
     MAX_NESTING, MAX_SEARCH_KEYS,
-    lexer::{Lexer, ParseError, Parsed, SYSTEM_FLAGS},
+    lexer::{Lexer, ParseError, Parsed},
 };
 use crate::{
     command::{Command, Day, ReturnOptions, Search, SearchKey, SearchReturn},
@@ -16,12 +16,12 @@ const TOO_DEEP: ParseError = ParseError("the search is nested too deeply");
 const TOO_MANY: ParseError = ParseError("the search has too many keys");
 
 pub(super) fn search(lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> {
-    let options = if lexer.eat_word("RETURN ") { Some(return_options(lexer)?) } else { None };
+    let options = if lexer.eat_word("RETURN") { Some(return_options(lexer)?) } else { None };
     if options.is_some() {
         lexer.space()?;
     }
     let mut charset_known = true;
-    if lexer.eat_word("CHARSET ") {
+    if lexer.eat_word("CHARSET") {
         charset_known = charset(lexer)?;
         lexer.space()?;
     }
@@ -92,7 +92,7 @@ pub(super) fn keys(lexer: &mut Lexer<'_>) -> Parsed<SearchKey> {
         match stack.finish(lexer, Node { key, depth: 0 })? {
             Some(complete) => {
                 all.push(complete.key);
-                if !lexer.eat(b' ') {
+                if !lexer.more() {
                     return Ok(SearchKey::And(all));
                 }
             }
@@ -105,12 +105,13 @@ impl Stack {
     /// Reads a simple key, or opens an operator.
     fn start(&mut self, lexer: &mut Lexer<'_>) -> Parsed<Option<SearchKey>> {
         let level = self.open.last().map_or(0, |(_, level)| *level);
-        let opened = if lexer.eat(b'(') {
+        let opened = if lexer.peek() == Some(b'(') {
+            lexer.open()?;
             let is_alternative = matches!(self.open.last(), Some((Open::Or(_), _)));
             (Open::List(Vec::new()), level + usize::from(!is_alternative))
-        } else if lexer.eat_word("NOT ") {
+        } else if lexer.eat_word("NOT") {
             (Open::Not, level + 1)
-        } else if lexer.eat_word("OR ") {
+        } else if lexer.eat_word("OR") {
             self.ors += 1;
             (Open::Or(None), level)
         } else {
@@ -146,7 +147,7 @@ impl Stack {
                 }
                 Open::List(mut nodes) => {
                     nodes.push(node);
-                    if !lexer.eat(b')') {
+                    if !lexer.eat_close() {
                         self.open.push((Open::List(nodes), level));
                         return Ok(None);
                     }
@@ -210,11 +211,11 @@ fn named(lexer: &mut Lexer<'_>, word: &str) -> Parsed<SearchKey> {
         "RECENT" => Recent,
         "NEW" => SearchKey::And(vec![Recent, not(system("Seen"))]),
         "OLD" => not(Recent),
-        "KEYWORD" => Flag(keyword(lexer)?),
-        "UNKEYWORD" => not(Flag(keyword(lexer)?)),
+        "KEYWORD" => keyword(lexer)?,
+        "UNKEYWORD" => not(keyword(lexer)?),
         "UID" => {
             lexer.space()?;
-            SearchKey::Uid(lexer.sequence_set()?)
+            SearchKey::Uid(lexer.maybe_quoted(Lexer::sequence_set)?)
         }
         "LARGER" => SearchKey::Larger(size(lexer)?),
         "SMALLER" => SearchKey::Smaller(size(lexer)?),
@@ -246,25 +247,23 @@ fn named(lexer: &mut Lexer<'_>, word: &str) -> Parsed<SearchKey> {
     })
 }
 
-fn keyword(lexer: &mut Lexer<'_>) -> Parsed<String> {
+fn keyword(lexer: &mut Lexer<'_>) -> Parsed<SearchKey> {
     lexer.space()?;
-    let name = lexer.atom()?;
+    let name = lexer.text()?;
     // A keyword that cannot be stored is on no message; a system flag written as one is not a keyword.
-    Ok(SYSTEM_FLAGS
-        .iter()
-        .find(|known| known.eq_ignore_ascii_case(name))
-        .map_or(name, |known| known)
-        .to_owned())
+    Ok(if name.starts_with('\\') { SearchKey::Never } else { SearchKey::Flag(name) })
 }
 
 fn size(lexer: &mut Lexer<'_>) -> Parsed<u64> {
     lexer.space()?;
-    lexer.number64()
+    lexer.maybe_quoted(Lexer::number64)
 }
 
 fn seconds(lexer: &mut Lexer<'_>) -> Parsed<u32> {
     lexer.space()?;
-    Some(lexer.number()?).filter(|seconds| *seconds > 0).ok_or(ParseError("an interval is at least 1 second"))
+    Some(lexer.maybe_quoted(Lexer::number)?)
+        .filter(|seconds| *seconds > 0)
+        .ok_or(ParseError("an interval is at least 1 second"))
 }
 
 fn object_id(lexer: &mut Lexer<'_>) -> Parsed<String> {
@@ -274,7 +273,7 @@ fn object_id(lexer: &mut Lexer<'_>) -> Parsed<String> {
 
 fn day(lexer: &mut Lexer<'_>) -> Parsed<Day> {
     lexer.space()?;
-    date::parse_day(&lexer.text()?).ok_or(ParseError("invalid date"))
+    date::parse_day(lexer.text()?.trim_start_matches(' ')).ok_or(ParseError("invalid date"))
 }
 
 fn needle(lexer: &mut Lexer<'_>) -> Parsed<String> {

@@ -9,7 +9,7 @@ use crate::command::{
 };
 
 pub(super) fn sort(lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> {
-    let options = if lexer.eat_word("RETURN ") { Some(search::return_options(lexer)?) } else { None };
+    let options = if lexer.eat_word("RETURN") { Some(search::return_options(lexer)?) } else { None };
     if options.is_some() {
         lexer.space()?;
     }
@@ -39,7 +39,7 @@ pub(super) fn thread(lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> {
 }
 
 fn criterion(lexer: &mut Lexer<'_>) -> Parsed<SortCriterion> {
-    let reverse = lexer.eat_word("REVERSE ");
+    let reverse = lexer.eat_word("REVERSE");
     let key = match lexer.word()?.as_str() {
         "ARRIVAL" => SortKey::Arrival,
         "SIZE" => SortKey::Size,

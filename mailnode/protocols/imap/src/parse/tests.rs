@@ -90,10 +90,10 @@ fn fetch_items_and_sections_are_read() {
         "t FETCH 1 ()",
         "t FETCH 0 FLAGS",
         "t FETCH 1 BODY[HEADER.FIELDS ()]",
-        "t FETCH 1 BODY[]<1>",
+        "t FETCH 1 BODY[]<1.>",
         "t FETCH 1 BODY[TEXT",
         "t FETCH 4294967296 FLAGS",
-        "t FETCH 1, FLAGS",
+        "t FETCH 1,,2 FLAGS",
     ] {
         assert!(read(wrong).is_err(), "{wrong}");
     }
@@ -156,6 +156,79 @@ fn search_reads_nested_keys_and_bounds_their_depth() {
     for wrong in
         ["t SEARCH", "t SEARCH ", "t SEARCH OR ALL", "t SEARCH ON yesterday", "t SEARCH ()", "t SEARCH BOGUS"]
     {
+        assert!(read(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn spaces_may_be_repeated_and_may_pad_every_list_and_command() {
+    for strict in [
+        "NOOP",
+        "AUTHENTICATE PLAIN",
+        "LOGIN a b",
+        "ENABLE CONDSTORE QRESYNC",
+        "ID (\"a\" NIL)",
+        "SELECT x",
+        "SELECT x (QRESYNC (1 2 3:4 (1 3)))",
+        "SELECT x (QRESYNC (1 2))",
+        "CREATE x (USE (\\Sent))",
+        "LIST (SUBSCRIBED) \"\" (a b) RETURN (STATUS (UNSEEN) CHILDREN)",
+        "STATUS x (UNSEEN MESSAGES)",
+        "UID SEARCH RETURN () CHARSET UTF-8 OR (NOT SEEN) (FROM a (UID 1:*)) UNSEEN",
+        "SORT RETURN (MIN) (REVERSE DATE TO) UTF-8 ALL",
+        "FETCH 1 (PREVIEW (LAZY) BODY[HEADER.FIELDS (a b)]) (CHANGEDSINCE 1)",
+        "FETCH 1 PREVIEW (CHANGEDSINCE 1)",
+        "STORE 1 (UNCHANGEDSINCE 1) +FLAGS (a b)",
+        "STORE 1 FLAGS a b",
+        "GETMETADATA (DEPTH 1) x (/shared/a /shared/b)",
+        "SETMETADATA x (/shared/a NIL)",
+        "SETQUOTA x (STORAGE 1)",
+        "SETACL x a lr",
+        "NOTIFY SET (SELECTED (MessageNew (UID) MessageExpunge)) (SUBTREE (a b) NONE)",
+        "APPEND x (a) {1}\r\nx",
+    ] {
+        let expected = read(&format!("t {strict}")).expect(strict);
+        let padded = strict.replace(' ', "  ").replace('(', "( ").replace(')', " ) ");
+        assert_eq!(read(&format!("t {padded}  ")), Ok(expected.clone()), "{padded}");
+        let tight = strict.replace(") ", ")").replace("\" ", "\"");
+        assert_eq!(read(&format!("t {tight}")), Ok(expected), "{tight}");
+    }
+}
+
+#[test]
+fn the_forms_that_dovecot_tolerates_mean_what_they_mean_there() {
+    for (sloppy, strict) in [
+        (r"LOGIN a p*%\w", r#"LOGIN a "p*%\\w""#),
+        (r#"LOGIN a "p\w\\""#, r#"LOGIN a "pw\\""#),
+        ("LIST * %", r#"LIST "*" "%""#),
+        (r#"SEARCH UID "1:*" LARGER "1"KEYWORD "a" OLDER "5""#, "SEARCH UID 1:* LARGER 1 KEYWORD a OLDER 5"),
+        (r#"SEARCH ON " 1-Jan-2020""#, "SEARCH ON 1-Jan-2020"),
+        (r#"STORE 1,2, "+FLAGS" a"#, "STORE 1,2 +FLAGS a"),
+        ("STORE 1 FLAGS", "STORE 1 FLAGS ()"),
+        ("FETCH 1 BODY[]<5>", "FETCH 1 BODY[]<5.4294967295>"),
+        ("ID (name x)", "ID NIL"),
+        ("ID", "ID NIL"),
+    ] {
+        assert_eq!(read(&format!("t {sloppy}")), Ok(read(&format!("t {strict}")).expect(strict)), "{sloppy}");
+    }
+}
+
+#[test]
+fn surplus_arguments_and_sloppy_literals_are_refused() {
+    for wrong in [
+        "t DELETE Old Mail",
+        "t EXPUNGE 1",
+        "t COPY 1 a b",
+        "t STORE 1 FLAGS(a)",
+        "t STORE 1 FLAGS )",
+        "t SEARCH ALL )",
+        "t SEARCH (ALL ",
+        "t SEARCH LARGER \"1",
+        "t LOGIN a \"b\\\"",
+        "t SEARCH TEXT {1}\r\n)ALL",
+        "t SEARCH TEXT {1} \r\na",
+        "t SEARCH TEXT {1}\na",
+    ] {
         assert!(read(wrong).is_err(), "{wrong}");
     }
 }

@@ -349,6 +349,20 @@ async fn a_folder_of_long_messages_is_sent_without_holding_it() {
 }
 
 #[tokio::test]
+async fn a_script_with_bare_line_feeds_and_stray_spaces_works() {
+    let server = Server::start().await;
+    let mut client = server.login().await;
+    client.ok("APPEND INBOX ( \\Draft ){2+}\r\nhi  ").await;
+    client.send("a APPEND INBOX {3+}\r\nhi\r\nb APPEND INBOX {9+}\nx LOGOUT\n\nc SELECT INBOX \n").await;
+    client.send("d SEARCH (DRAFT )(UNKEYWORD \\Draft) \ne IDLE\nDONE\nf LOGOUT\n").await;
+    let lines = client.rest().await;
+    let tagged = lines.iter().filter(|line| !line.starts_with(['*', '+']));
+    let results: Vec<_> = tagged.map(|line| line[..5].trim_end()).collect();
+    assert_eq!(results, ["a BAD", "b BAD", "c OK", "d OK", "e OK", "f OK"], "{lines:?}");
+    assert!(["* 1 EXISTS", "* SEARCH 1"].iter().all(|line| lines.iter().any(|l| l == line)), "{lines:?}");
+}
+
+#[tokio::test]
 async fn junk_ends_in_bad_and_then_in_bye() {
     let server = Server::start().await;
     let mut client = server.connect().await;
