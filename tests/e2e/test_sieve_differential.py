@@ -22,7 +22,8 @@ USER, PASSWORD = "alice@example.org", "a password"
 SENDER, RECIPIENT = "bounce-7@lists.example.net", "alice+news@example.org"
 REQUIRE = (
     'require ["fileinto", "mailbox", "copy", "envelope", "body", "variables", "relational", "regex", "subaddress",'
-    ' "date", "index", "imap4flags", "reject", "encoded-character", "comparator-i;ascii-numeric"];\n'
+    ' "date", "index", "imap4flags", "reject", "encoded-character", "comparator-i;ascii-numeric",'
+    ' "mime", "foreverypart", "extracttext", "ihave"];\n'
 )
 MESSAGES = [
     'From: "Smith, Bob" (sales) <Bob@Example.NET>\nTo: alice+news@example.org, team: carol@example.org;\n'
@@ -118,6 +119,15 @@ TESTS = [
     'string "${hex:41}${unicode:df}${none}" "Aß"',
     f'string :count "eq" {NUMERIC} ["a", ""] "1"',
     'currentdate :value "ge" "year" "2024"',
+    'header :mime :type "content-type" "multipart"',
+    'header :mime :subtype "content-type" "html"',
+    'header :mime :anychild :contenttype "content-type" "text/html"',
+    'header :mime :anychild :param "charset" "content-type" "UTF-8"',
+    f'header :mime :anychild :count "eq" {NUMERIC} "subject" "2"',
+    'address :mime :anychild :localpart "from" "office"',
+    'exists :mime :anychild "content-transfer-encoding"',
+    'ihave ["copy", "mime"]',
+    'anyof (ihave "variables", allof (ihave "unknown", unknown :tag 1))',
 ]
 # Tests in one script, which may set at most 64 flags.
 BATCH = 60
@@ -130,6 +140,11 @@ SCRIPTS = [
     'if address :regex "from" "^([a-z]+)@(x)?(.*)net$" { set :length "n" "${3}é"; fileinto :create "${1}${2}${n}"; }',
     'set :quotewildcard "q" "*"; if header :matches "subject" "* ${q}" { reject "no"; }',
     'keep; reject "no";',
+    # Not compared: Dovecot 2.3 fails at an inner loop in a part without children.
+    'if exists "cc" { foreverypart :name "all" { foreverypart { if header :mime :subtype :matches "content-type" "*" {'
+    ' addflag "${1}"; if string "${1}" "html" { break :name "all"; } } } addflag "next"; } }',
+    'foreverypart { extracttext :first 4 :upper "t"; if string :matches "${t}" ["I*", "B*"] { addflag "${t}"; } }',
+    'if ihave "unknown" { unknown (a, b) { c; } } elsif exists "cc" { discard; error "no"; } else { addflag "a"; }',
 ]
 # Not compared: Dovecot accepts a reference to an unknown namespace, which RFC 5229 3 makes an error.
 SYNTAX = [
@@ -155,13 +170,19 @@ SYNTAX = [
     'if header :last "a" "" {}',
     'set "a" "${unicode:d800}";',
     "stop {}",
+    "break;",
+    'foreverypart { break :name "a"; }',
+    'if header :anychild "a" "b" {}',
+    'if not ihave "unknown" {} else { unknown; }',
+    'if ihave "copy" { unknown; }',
+    'if ihave "vacation" {} vacation "a";',
 ]
 
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
     with Dev(tmp_path_factory.mktemp("sieve"), {"people.yaml": people(["alice"])}, nodes=1) as dev:
-        mail.wait_for(lambda: dev.status()["formatLevel"] >= 3, within=60, what="the format level for scripts")
+        mail.wait_for(lambda: dev.status()["formatLevel"] >= 7, within=60, what="the format level for scripts")
         yield dev
 
 

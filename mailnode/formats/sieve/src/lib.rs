@@ -11,6 +11,7 @@ mod date;
 mod editheader;
 mod error;
 mod flags;
+mod levels;
 mod lexer;
 mod limits;
 mod matching;
@@ -30,6 +31,7 @@ pub mod vacation;
 pub use compile::{compile, compile_rule};
 pub use editheader::HeaderEdits;
 pub use error::{CompileError, RunError};
+pub use levels::check_level;
 pub use limits::{
     MAX_COPIES, MAX_DUPLICATE_TESTS, MAX_INCLUDED_SCRIPTS, MAX_NESTING, MAX_REDIRECTS, MAX_SCRIPT_BYTES,
 };
@@ -57,11 +59,15 @@ pub const EXTENSIONS: &[&str] = &[
     "envelope",
     "environment",
     "ereject",
+    "extracttext",
     "fileinto",
+    "foreverypart",
+    "ihave",
     "imap4flags",
     "include",
     "index",
     "mailbox",
+    "mime",
     "regex",
     "reject",
     "relational",

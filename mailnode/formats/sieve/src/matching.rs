@@ -4,7 +4,7 @@ use std::{borrow::Cow, cmp::Ordering, ops::Range};
 
 use crate::{
     limits::{Budget, MAX_CAPTURE, MAX_VARIABLE_BYTES},
-    posix_regex,
+    posix_regex::RegexCache,
 };
 
 /// The work of one comparison, besides that for its bytes.
@@ -77,10 +77,11 @@ pub(crate) fn find_match(
     (comparator, match_type): (Comparator, MatchType),
     values: &[String],
     keys: &[String],
+    regexes: &mut RegexCache,
     budget: &mut Budget,
 ) -> Result<Option<Vec<String>>, String> {
     let values = match match_type {
-        MatchType::Regex => return find_regex(comparator, values, keys, budget),
+        MatchType::Regex => return find_regex(comparator, values, keys, regexes, budget),
         MatchType::Count(_) => &[values.len().to_string()][..],
         _ => values,
     };
@@ -147,10 +148,11 @@ fn find_regex(
     comparator: Comparator,
     values: &[String],
     keys: &[String],
+    regexes: &mut RegexCache,
     budget: &mut Budget,
 ) -> Result<Option<Vec<String>>, String> {
     for key in keys.iter().filter(|_| !values.is_empty()) {
-        let pattern = posix_regex::build(key, comparator.ignores_case(), budget)?;
+        let pattern = regexes.get(key, comparator.ignores_case(), budget)?;
         for value in values {
             budget.spend(COMPARISON_WORK)?;
             let worst_case = value.len().saturating_mul(pattern.weight);

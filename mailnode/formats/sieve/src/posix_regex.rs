@@ -1,6 +1,10 @@
 //! POSIX extended regular expressions, translated for the `regex` crate, which never backtracks.
 
-use std::{iter::Peekable, str::Chars};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    iter::Peekable,
+    str::Chars,
+};
 
 use regex::{Regex, RegexBuilder};
 
@@ -13,11 +17,35 @@ use crate::{
 const SIZE_CLASSES: [(usize, usize); 2] = [(16 << 10, 16), (256 << 10, 256)];
 /// The work of compiling, for each byte of the size class.
 const COMPILE_WORK: usize = 8;
+/// Compiled expressions that a run keeps.
+const MAX_CACHED: usize = 32;
 
 pub(crate) struct PosixRegex {
     pub(crate) regex: Regex,
     /// The work for each byte of input.
     pub(crate) weight: usize,
+}
+
+/// Spares a loop from compiling its expressions again for each part.
+#[derive(Default)]
+pub(crate) struct RegexCache(HashMap<(String, bool), PosixRegex>);
+
+impl RegexCache {
+    pub(crate) fn get(
+        &mut self,
+        pattern: &str,
+        ignore_case: bool,
+        budget: &mut Budget,
+    ) -> Result<&PosixRegex, String> {
+        let key = (pattern.to_owned(), ignore_case);
+        if self.0.len() == MAX_CACHED && !self.0.contains_key(&key) {
+            self.0.clear();
+        }
+        Ok(match self.0.entry(key) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(build(pattern, ignore_case, budget)?),
+        })
+    }
 }
 
 pub(crate) fn build(pattern: &str, ignore_case: bool, budget: &mut Budget) -> Result<PosixRegex, String> {

@@ -17,6 +17,7 @@ impl Script {
             for command in block {
                 match &command.kind {
                     CommandKind::If(branches) => blocks.extend(branches.iter().map(|branch| &branch.block)),
+                    CommandKind::ForEveryPart(block) => blocks.push(block),
                     CommandKind::Redirect { address, .. } | CommandKind::Rule(RuleCommand::Copy(address)) => {
                         let parsed = address.constant().and_then(|text| addresses::parse_one(text).ok());
                         targets.insert(parsed.map(|(_, address)| address));

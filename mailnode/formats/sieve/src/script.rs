@@ -58,6 +58,12 @@ pub(crate) struct Command {
 pub(crate) enum CommandKind {
     /// `if` with its `elsif` and `else`, whose test is always true.
     If(Vec<Branch>),
+    ForEveryPart(Vec<Command>),
+    Break {
+        /// The loops that it ends inside the one that it names.
+        inner_loops: usize,
+    },
+    Error(Text),
     Stop,
     Return,
     Discard,
@@ -77,6 +83,11 @@ pub(crate) enum CommandKind {
         variable: Variable,
         modifiers: Vec<Modifier>,
         value: Text,
+    },
+    ExtractText {
+        variable: Variable,
+        modifiers: Vec<Modifier>,
+        max_chars: usize,
     },
     Flags {
         change: FlagChange,
@@ -105,7 +116,7 @@ pub(crate) enum RuleCommand {
     Relay(String),
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct NotifyCommand {
     pub(crate) from: Option<Text>,
     pub(crate) importance: Text,
@@ -173,7 +184,7 @@ pub(crate) enum Test {
     AnyOf(Vec<Test>),
     SizeOver(u64),
     SizeUnder(u64),
-    Exists(Vec<Text>),
+    Exists(Fields),
     MailboxExists(Vec<Text>),
     ValidNotifyMethod(Vec<Text>),
     SpecialUseExists { folder: Option<Text>, uses: Vec<Text> },
@@ -202,6 +213,7 @@ pub(crate) struct Comparison {
 #[derive(Debug, Clone)]
 pub(crate) enum Source {
     Header(Fields),
+    MimeOption(Fields, MimeOption),
     Address(Fields, AddressPart),
     Envelope(Vec<Text>, AddressPart),
     Body(BodyTransform),
@@ -229,6 +241,25 @@ pub(crate) struct Fields {
     pub(crate) names: Vec<Text>,
     /// RFC 5260 6: the position from 1, and whether it is counted from the end.
     pub(crate) index: Option<(usize, bool)>,
+    pub(crate) scope: Scope,
+}
+
+/// Whose header fields a test examines. RFC 5703 4.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Message,
+    /// The current part of a loop, or else the message.
+    Part,
+    PartAndDescendants,
+}
+
+/// The piece of a MIME field that `header` compares. RFC 5703 4.1.
+#[derive(Debug, Clone)]
+pub(crate) enum MimeOption {
+    Type,
+    Subtype,
+    ContentType,
+    Parameters(Vec<Text>),
 }
 
 #[derive(Debug, Clone)]

@@ -18,6 +18,18 @@ pub(crate) struct Node {
     pub(crate) block: Option<Vec<Node>>,
 }
 
+impl Node {
+    /// Whether it is a `require` that names this extension.
+    pub(crate) fn requires(&self, extension: &str) -> bool {
+        self.name == "require"
+            && match self.arguments.first() {
+                Some(Argument::String(name)) => name == extension,
+                Some(Argument::List(names)) => names.iter().any(|name| name == extension),
+                _ => false,
+            }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) enum Argument {
     Tag(String),
@@ -29,7 +41,7 @@ pub(crate) enum Argument {
 pub(crate) fn parse(source: &str) -> Result<Vec<Node>, CompileError> {
     let mut tokens = tokenize(source)?.into_iter();
     let (token, line) = tokens.next().unwrap_or((Token::End, 1));
-    let mut parser = Parser { tokens, token, line, previous_line: 1 };
+    let mut parser = Parser { tokens, token, line, previous_line: 1, has_ihave: false };
     let commands = parser.commands(0)?;
     if parser.token == Token::End { Ok(commands) } else { Err(parser.expected("a command")) }
 }
@@ -40,6 +52,8 @@ struct Parser {
     token: Token,
     line: u32,
     previous_line: u32,
+    /// Whether the script may have commands and tests of unknown extensions, any of which may take tests.
+    has_ihave: bool,
 }
 
 impl Parser {
@@ -74,6 +88,7 @@ impl Parser {
                 let error = self.expected(&format!("'{mark}' after {}", command.name));
                 return Err(CompileError { line: self.previous_line, ..error });
             }
+            self.has_ihave |= command.requires("ihave");
             commands.push(command);
         }
         Ok(commands)
@@ -92,7 +107,8 @@ impl Parser {
         let arguments = self.arguments()?;
         let mut node = Node { name, line, arguments, tests: Vec::new(), has_test_list: false, block: None };
         // Elsewhere an identifier is the next command after a missing semicolon.
-        if takes_tests(&node.name) {
+        let may_be_test = matches!(self.token, Token::Identifier(_) | Token::Punctuation('('));
+        if takes_tests(&node.name) || (self.has_ihave && may_be_test) {
             node.has_test_list = self.accept('(');
             node.tests.push(self.node(depth + 1)?);
             while node.has_test_list && !self.accept(')') {

@@ -60,6 +60,7 @@ fn first_problem(
 ) -> Option<CompileError> {
     commands.iter().find_map(|command| match &command.kind {
         CommandKind::If(branches) => branches.iter().find_map(|branch| first_problem(&branch.block, check)),
+        CommandKind::ForEveryPart(block) => first_problem(block, check),
         kind => check(kind).map(|message| CompileError::new(command.line, message)),
     })
 }

@@ -203,7 +203,7 @@ fn a_duplicate_is_an_id_that_the_caller_knows_under_the_same_handle() {
 fn errors_name_the_line_and_the_cause() {
     for (text, line, cause) in [
         ("keep;\nfileinto \"a\";", 2, "fileinto needs 'require \"fileinto\";'"),
-        ("\nrequire \"foreverypart\";", 2, "\"foreverypart\" is not supported"),
+        ("\nrequire \"virustest\";", 2, "\"virustest\" is not supported"),
         ("keep\n\nstop;", 1, "expected ';' after keep"),
         ("if true {\nkeep;\n", 2, "to close the block of line 1"),
         ("keep;\nredirect \"a\n\n", 2, "not closed"),

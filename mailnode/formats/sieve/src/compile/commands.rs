@@ -21,6 +21,10 @@ const MODIFIERS: [&[(&str, Modifier)]; 5] = [
     &[("length", Modifier::Length)],
 ];
 
+pub(super) fn modifiers(arguments: &mut Arguments) -> Result<Vec<Modifier>, String> {
+    MODIFIERS.iter().filter_map(|group| arguments.choice(group).transpose()).collect()
+}
+
 /// RFC 8579 3: a backslash and an atom.
 pub(super) fn check_special_use(attribute: &str) -> Result<(), String> {
     if attribute.strip_prefix('\\').is_some_and(flags::is_keyword) {
@@ -32,7 +36,8 @@ pub(super) fn check_special_use(attribute: &str) -> Result<(), String> {
 impl Compiler {
     /// `None` for a declaration.
     pub(super) fn command(&mut self, node: Node) -> Result<Option<CommandKind>, String> {
-        if self.is_rule && !matches!(node.name.as_str(), "stop" | "set" | "require") {
+        if self.is_rule && !matches!(node.name.as_str(), "stop" | "set" | "require" | "break" | "extracttext")
+        {
             return self.rule_command(node).map(Some);
         }
         let name = node.name.as_str();
@@ -40,6 +45,9 @@ impl Compiler {
         let kind = match name {
             "stop" => CommandKind::Stop,
             "return" => CommandKind::Return,
+            "break" => self.break_loop(&mut arguments)?,
+            "error" => CommandKind::Error(self.text(arguments.string("a message")?)?),
+            "extracttext" => self.extract_text(&mut arguments)?,
             "discard" => CommandKind::Discard,
             "keep" => {
                 CommandKind::Store(Store { flags: self.tagged_flags(&mut arguments)?, ..Store::default() })
@@ -152,10 +160,7 @@ impl Compiler {
     }
 
     fn set(&mut self, arguments: &mut Arguments) -> Result<CommandKind, String> {
-        let mut modifiers = Vec::new();
-        for group in MODIFIERS {
-            modifiers.extend(arguments.choice(group)?);
-        }
+        let modifiers = modifiers(arguments)?;
         let variable = self.variable(&arguments.string("a variable name")?)?;
         Ok(CommandKind::Set { variable, modifiers, value: self.text(arguments.string("a value")?)? })
     }

@@ -12,7 +12,7 @@ use crate::{
     limits::{DEFAULT_TRACKING_SECONDS, MAX_TRACKING_SECONDS},
     matching::{Comparator, MatchType, Relation},
     posix_regex,
-    script::{BodyTransform, Comparison, DuplicateId, Fields, Source, Test},
+    script::{BodyTransform, Comparison, DuplicateId, Fields, Scope, Source, Test},
     strings::Text,
     syntax::{Argument, Node},
 };
@@ -33,8 +33,17 @@ const MATCH_TYPES: &[(&str, MatchType)] = &[
 
 impl Compiler {
     pub(super) fn test(&mut self, node: Node) -> Result<Test, CompileError> {
-        let Node { name, line, arguments, tests, has_test_list, .. } = node;
-        let mut tests = tests.into_iter().map(|test| self.test(test)).collect::<Result<Vec<_>, _>>()?;
+        let Node { name, line, arguments, tests: operands, has_test_list, .. } = node;
+        let mut tests = Vec::new();
+        for operand in operands {
+            let test = self.test(operand)?;
+            // RFC 5463 4: the tests after the one that decides may belong to a missing extension.
+            let decides = self.is_always(name == "anyof", &test);
+            tests.push(test);
+            if decides {
+                break;
+            }
+        }
         let test = match name.as_str() {
             "allof" if has_test_list && arguments.is_empty() => Ok(Test::AllOf(tests)),
             "anyof" if has_test_list && arguments.is_empty() => Ok(Test::AnyOf(tests)),
@@ -43,7 +52,13 @@ impl Compiler {
                 Some(test) => Ok(Test::Not(Box::new(test))),
                 None => Err("not takes one test without parentheses".to_owned()),
             },
-            _ => self.simple_test(&name, arguments),
+            _ => self.simple_test(&name, arguments).and_then(|test| {
+                if tests.is_empty() {
+                    Ok(test)
+                } else {
+                    Err(format!("expected '{{', ',' or ')' after {name}"))
+                }
+            }),
         };
         test.map_err(|message| CompileError::new(line, message))
     }
@@ -57,7 +72,8 @@ impl Compiler {
                 (None, Some(limit)) => Test::SizeUnder(limit),
                 _ => return Err("size takes either :over or :under".to_owned()),
             },
-            "exists" => Test::Exists(self.texts(arguments.list("header names")?)?),
+            "exists" => Test::Exists(self.fields(&mut arguments)?),
+            "ihave" => self.ihave(&mut arguments)?,
             "mailboxexists" => Test::MailboxExists(self.texts(arguments.list("folders")?)?),
             "valid_notify_method" => Test::ValidNotifyMethod(self.texts(arguments.list("URIs")?)?),
             "specialuse_exists" => {
@@ -94,15 +110,22 @@ impl Compiler {
         })
     }
 
+    /// Without `:index`, which not every test takes.
+    fn fields(&mut self, arguments: &mut Arguments) -> Result<Fields, String> {
+        let names = self.texts(arguments.list("header names")?)?;
+        Ok(Fields { names, index: None, scope: self.scope(arguments)? })
+    }
+
     fn source(&mut self, name: &str, arguments: &mut Arguments) -> Result<Source, String> {
         Ok(match name {
             "header" | "address" => {
-                let names = self.texts(arguments.list("header names")?)?;
-                let fields = Fields { names, index: index(arguments)? };
-                if name == "header" {
-                    Source::Header(fields)
-                } else {
+                let fields = Fields { index: index(arguments)?, ..self.fields(arguments)? };
+                if name == "address" {
                     Source::Address(fields, part(arguments)?)
+                } else if let Some(option) = self.mime_option(fields.scope, arguments)? {
+                    Source::MimeOption(fields, option)
+                } else {
+                    Source::Header(fields)
                 }
             }
             "envelope" => {
@@ -147,7 +170,7 @@ impl Compiler {
         };
         let field = if has_field {
             let names = vec![self.text(arguments.string("a header name")?)?];
-            Some(Fields { names, index: index(arguments)?.or(Some((1, false))) })
+            Some(Fields { names, index: index(arguments)?.or(Some((1, false))), scope: Scope::Message })
         } else {
             None
         };

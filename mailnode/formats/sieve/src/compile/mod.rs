@@ -3,6 +3,8 @@
 mod arguments;
 mod commands;
 mod conditions;
+mod ihave;
+mod mime;
 mod rules;
 
 use std::collections::HashSet;
@@ -33,7 +35,10 @@ fn extension_of(word: &str) -> Option<&'static str> {
         "spamtest" => "spamtest",
         ":percent" => "spamtestplus",
         "ereject" => "ereject",
+        "extracttext" => "extracttext",
         "fileinto" => "fileinto",
+        "foreverypart" | "break" => "foreverypart",
+        "ihave" | "error" => "ihave",
         "include" | "return" | "global" => "include",
         ":index" => "index",
         "mailboxexists" | ":create" => "mailbox",
@@ -74,12 +79,15 @@ fn compile_as(source: &str, is_rule: bool) -> Result<Script, CompileError> {
         required: HashSet::new(),
         variables: HashSet::new(),
         globals: HashSet::new(),
+        loops: Vec::new(),
         // A run compiles the regular expressions again, and needs some of its budget to apply them.
         budget: Budget::new(MAX_WORK / 2),
         script: Script::default(),
     };
     let mut nodes = syntax::parse(source)?.into_iter().peekable();
-    while let Some(node) = nodes.next_if(|node| node.name == "require" && node.block.is_none()) {
+    while let Some(node) =
+        nodes.next_if(|node| node.name == "require" && node.block.is_none() && node.tests.is_empty())
+    {
         let line = node.line;
         compiler.require(node).map_err(|message| CompileError::new(line, message))?;
     }
@@ -93,6 +101,8 @@ struct Compiler {
     variables: HashSet<Variable>,
     /// The names that `global` has declared.
     globals: HashSet<String>,
+    /// The names of the enclosing loops, the outermost first.
+    loops: Vec<Option<String>>,
     budget: Budget,
     script: Script,
 }
@@ -101,23 +111,29 @@ impl Compiler {
     fn require(&mut self, node: Node) -> Result<(), String> {
         let mut arguments = Arguments::new("require", node.arguments)?;
         for name in arguments.list("the extensions")? {
-            let known = if self.is_rule {
-                rules::extension(&name)
-            } else {
-                EXTENSIONS.iter().copied().find(|known| *known == name)
-            };
-            self.required
-                .insert(known.ok_or_else(|| format!("the extension {} is not supported", quoted(&name)))?);
-        }
-        // RFC 5235 3.2.
-        if self.required.contains("spamtestplus") {
-            self.required.insert("spamtest");
-        }
-        // RFC 6131 2.
-        if self.required.contains("vacation-seconds") {
-            self.required.insert("vacation");
+            let known = self.extension(&name);
+            self.enable(known.ok_or_else(|| format!("the extension {} is not supported", quoted(&name)))?);
         }
         arguments.finish()
+    }
+
+    /// The extension of this name, if the script may use it.
+    fn extension(&self, name: &str) -> Option<&'static str> {
+        if self.is_rule {
+            rules::extension(name)
+        } else {
+            EXTENSIONS.iter().copied().find(|known| *known == name)
+        }
+    }
+
+    fn enable(&mut self, extension: &'static str) {
+        self.required.insert(extension);
+        // RFC 5235 3.2, RFC 6131 2.
+        self.required.extend(match extension {
+            "spamtestplus" => Some("spamtest"),
+            "vacation-seconds" => Some("vacation"),
+            _ => None,
+        });
     }
 
     fn needs(&self, extension: &str, user: &str) -> Result<(), String> {
@@ -145,16 +161,28 @@ impl Compiler {
 
     fn block(&mut self, nodes: Vec<Node>) -> Result<Vec<Command>, CompileError> {
         let (mut commands, mut is_if_open) = (Vec::<Command>::new(), false);
+        // Whether a branch of the open `if` is always taken.
+        let mut is_decided = false;
         for node in nodes {
             let (line, name) = (node.line, node.name.clone());
             match (name.as_str(), commands.last_mut()) {
-                ("if", _) => commands.push(Command { line, kind: CommandKind::If(vec![self.branch(node)?]) }),
+                ("if", _) => {
+                    is_decided = false;
+                    commands.push(Command {
+                        line,
+                        kind: CommandKind::If(vec![self.branch(node, &mut is_decided)?]),
+                    });
+                }
                 ("elsif" | "else", Some(Command { kind: CommandKind::If(branches), .. })) if is_if_open => {
-                    branches.push(self.branch(node)?);
+                    branches.push(self.branch(node, &mut is_decided)?);
                 }
                 ("elsif" | "else", _) => {
                     return Err(CompileError::new(line, format!("{name} must follow if or elsif")));
                 }
+                _ if !node.tests.is_empty() => {
+                    return Err(CompileError::new(line, format!("expected ';' after {name}")));
+                }
+                ("foreverypart", _) => commands.push(Command { line, kind: self.for_every_part(node)? }),
                 _ => {
                     let kind = self.command(node).map_err(|message| CompileError::new(line, message))?;
                     commands.extend(kind.map(|kind| Command { line, kind }));
@@ -165,14 +193,21 @@ impl Compiler {
         Ok(commands)
     }
 
-    fn branch(&mut self, node: Node) -> Result<Branch, CompileError> {
+    fn branch(&mut self, node: Node, is_decided: &mut bool) -> Result<Branch, CompileError> {
         let Node { name, line, arguments, mut tests, has_test_list, block } = node;
-        let Some(block) = block.filter(|_| arguments.is_empty() && !has_test_list) else {
+        let is_valid = arguments.is_empty() && !has_test_list && tests.is_empty() == (name == "else");
+        let Some(block) = block.filter(|_| is_valid) else {
             let form = if name == "else" { "a block" } else { "one test without parentheses, and a block" };
             return Err(CompileError::new(line, format!("{name} takes {form}")));
         };
-        let test = tests.pop().map_or(Ok(Test::Constant(true)), |test| self.test(test))?;
-        Ok(Branch { line, test, block: self.block(block)? })
+        let test = match tests.pop() {
+            _ if *is_decided => Test::Constant(false),
+            Some(test) => self.test(test)?,
+            None => Test::Constant(true),
+        };
+        *is_decided |= self.is_always(true, &test);
+        let block = if self.is_always(false, &test) { self.skipped_block(block) } else { self.block(block)? };
+        Ok(Branch { line, test, block })
     }
 
     fn text(&mut self, text: String) -> Result<Text, String> {

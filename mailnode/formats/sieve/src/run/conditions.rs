@@ -14,12 +14,12 @@ use crate::{
     matching::{Comparator, MatchType, find_match},
     notify,
     outcome::{DuplicateCheck, TrackingKey},
-    script::{BodyTransform, Comparison, DuplicateId, Fields, Source, Test},
+    script::{BodyTransform, Comparison, DuplicateId, Fields, Scope, Source, Test},
     strings::Text,
 };
 
-/// Header fields that a script sees.
-const MAX_FIELDS: usize = 10_000;
+/// Header fields that a script sees, of the message or of one part.
+pub(super) const MAX_FIELDS: usize = 10_000;
 /// Decoded bodies that a run keeps for later tests.
 const MAX_CACHED_BODIES: usize = 6;
 /// The work of decoding, for each byte of a header field.
@@ -75,10 +75,7 @@ impl Run<'_> {
             Test::AnyOf(tests) => self.any_is(true, tests)?,
             Test::SizeOver(limit) => self.input.message.len() as u64 > *limit,
             Test::SizeUnder(limit) => (self.input.message.len() as u64) < *limit,
-            Test::Exists(names) => {
-                let names = self.expand_all(names)?;
-                names.iter().all(|name| self.fields.contains_key(name.to_ascii_lowercase().as_bytes()))
-            }
+            Test::Exists(fields) => self.exists(fields)?,
             Test::MailboxExists(names) => {
                 self.budget.spend(names.len() * folders.len())?;
                 self.expand_all(names)?.iter().all(|name| Folder::find(folders, name).is_some())
@@ -125,7 +122,8 @@ impl Run<'_> {
         let id = match id {
             DuplicateId::Value(value) => Some(self.expand(value)?),
             DuplicateId::Header(name) => {
-                let first = Fields { names: vec![name.clone()], index: Some((1, false)) };
+                let first =
+                    Fields { names: vec![name.clone()], index: Some((1, false)), scope: Scope::Message };
                 self.field_values(&first)?
                     .pop()
                     .map(|value| decode_header(&value))
@@ -175,9 +173,14 @@ impl Run<'_> {
             let values = self.body(transform, *comparator)?;
             let keys = self.expand_all(keys)?;
             let keys = comparator.fold_all(&keys, &mut self.budget)?;
-            return Ok(
-                find_match((Comparator::Octet, *match_type), &values, &keys, &mut self.budget)?.is_some()
-            );
+            return Ok(find_match(
+                (Comparator::Octet, *match_type),
+                &values,
+                &keys,
+                &mut self.regexes,
+                &mut self.budget,
+            )?
+            .is_some());
         }
         let values = self.values(source, matches!(match_type, MatchType::Count(_)))?;
         let mut keys = self.expand_all(keys)?;
@@ -186,7 +189,9 @@ impl Run<'_> {
             self.budget.spend(keys.iter().map(|key| 32 * key.len()).sum())?;
             keys = keys.iter().flat_map(|key| key.split_ascii_whitespace()).map(str::to_owned).collect();
         }
-        let Some(captures) = find_match((*comparator, *match_type), &values, &keys, &mut self.budget)? else {
+        let Some(captures) =
+            find_match((*comparator, *match_type), &values, &keys, &mut self.regexes, &mut self.budget)?
+        else {
             return Ok(false);
         };
         // RFC 5173 6: body sets no match variables.
@@ -210,6 +215,7 @@ impl Run<'_> {
             Source::Header(fields) => {
                 self.field_values(fields)?.into_iter().map(|value| decode_header(&value)).collect()
             }
+            Source::MimeOption(fields, option) => self.option_values(fields, option)?,
             Source::Address(fields, part) => {
                 let values = self.field_values(fields)?;
                 self.budget.spend(values.iter().map(|value| 16 * value.len()).sum())?;
@@ -270,12 +276,17 @@ impl Run<'_> {
     }
 
     fn field_values(&mut self, fields: &Fields) -> Result<Vec<Vec<u8>>, String> {
-        let mut values: Vec<Vec<u8>> = Vec::new();
-        for name in self.expand_all(&fields.names)? {
-            let found =
-                self.fields.get(name.to_ascii_lowercase().as_bytes()).map(Vec::as_slice).unwrap_or_default();
-            self.budget.spend(found.iter().map(|value| 64 + DECODING_WORK * value.len()).sum())?;
-            values.extend(found.iter().map(|field| value_of(field).to_vec()));
+        Ok(self.whole_fields(fields)?.into_iter().map(|field| value_of(&field).to_vec()).collect())
+    }
+
+    pub(super) fn whole_fields(&mut self, fields: &Fields) -> Result<Vec<Vec<u8>>, String> {
+        let (names, mut values) = (self.expand_all(&fields.names)?, Vec::new());
+        for part in self.parts_in(fields.scope)? {
+            for name in &names {
+                let found: Vec<_> = self.part_fields(part, name)?.into_iter().map(<[u8]>::to_vec).collect();
+                self.budget.spend(found.iter().map(|field| 64 + DECODING_WORK * field.len()).sum())?;
+                values.extend(found);
+            }
         }
         Ok(match fields.index {
             None => values,

@@ -40,7 +40,8 @@ impl Run<'_> {
             let value = [decode_header(value_of(&field))];
             if is_meant
                 && (patterns.is_empty()
-                    || find_match(command.matching, &value, &patterns, &mut self.budget)?.is_some())
+                    || find_match(command.matching, &value, &patterns, &mut self.regexes, &mut self.budget)?
+                        .is_some())
             {
                 self.edits
                     .push(Change::Delete(kept.iter().filter(|other| **other == field).count()), &field)?;

@@ -3,9 +3,15 @@
 mod actions;
 mod conditions;
 mod header;
+mod mime;
 mod rules;
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    rc::Rc,
+};
+
+use quorumail_compose::one_line;
 
 pub use self::rules::{RuleAction, RuleRunner};
 use crate::{
@@ -14,9 +20,13 @@ use crate::{
     flags,
     limits::{Budget, MAX_INCLUDE_DEPTH, MAX_SCRIPT_BYTES, MAX_VARIABLE_BYTES, MAX_WORK},
     outcome::{Effects, FileInto, Outcome, TrackingKey},
+    posix_regex::RegexCache,
     script::{Command, CommandKind, Include, Script},
     strings::{Piece, Text, Variable, truncated},
 };
+
+/// Of the message of `error`.
+const MAX_ERROR_BYTES: usize = 400;
 
 /// A message, and everything else that scripts can examine.
 #[derive(Debug, Clone, Copy)]
@@ -125,6 +135,7 @@ pub fn run_with_effects<'a>(
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Flow {
     Next,
+    Break { inner_loops: usize },
     Return,
     Stop,
 }
@@ -151,6 +162,11 @@ struct Run<'a> {
     included: HashSet<&'a str>,
     fields: conditions::FieldIndex<'a>,
     bodies: conditions::BodyCache,
+    regexes: RegexCache,
+    /// Empty until a loop or a test needs them.
+    parts: Rc<[mime::ListedPart]>,
+    /// The position in `parts` of the innermost loop. Included scripts share it.
+    current_part: Option<usize>,
     implicit_keep: bool,
     outcome: Outcome,
     effects: Effects,
@@ -174,6 +190,9 @@ impl<'a> Run<'a> {
             included: HashSet::new(),
             fields: conditions::index_fields(input.message),
             bodies: HashMap::new(),
+            regexes: RegexCache::default(),
+            parts: Rc::default(),
+            current_part: None,
             implicit_keep: true,
             outcome: Outcome::default(),
             rule: rules::RuleState::default(),
@@ -214,6 +233,11 @@ impl<'a> Run<'a> {
         let done = match &command.kind {
             CommandKind::Stop => return Ok(Flow::Stop),
             CommandKind::Return => return Ok(Flow::Return),
+            CommandKind::Break { inner_loops } => return Ok(Flow::Break { inner_loops: *inner_loops }),
+            CommandKind::ForEveryPart(block) => return self.for_every_part(command.line, block),
+            CommandKind::Error(message) => {
+                self.expand(message).and_then(|message| Err(one_line(truncated(&message, MAX_ERROR_BYTES))))
+            }
             CommandKind::If(branches) => {
                 for branch in branches {
                     if self.test(&branch.test).map_err(|message| self.error(branch.line, message))? {
@@ -239,6 +263,9 @@ impl<'a> Run<'a> {
             CommandKind::Reject { reason, as_ascii } => self.reject(reason, *as_ascii),
             CommandKind::Vacation(vacation) => self.vacation(vacation),
             CommandKind::Set { variable, modifiers, value } => self.set(variable, modifiers, value),
+            CommandKind::ExtractText { variable, modifiers, max_chars } => {
+                self.extract_text(variable, modifiers, *max_chars)
+            }
             CommandKind::Flags { change, variable, flags } => {
                 self.change_flags(*change, variable.as_ref(), flags)
             }

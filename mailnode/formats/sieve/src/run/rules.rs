@@ -123,9 +123,6 @@ impl<'a> RuleRunner<'a> {
 
 impl Run<'_> {
     pub(super) fn rule_action(&mut self, command: &RuleCommand) -> Result<(), String> {
-        if self.rule.actions.len() == MAX_ACTIONS {
-            return Err(format!("a rule may take at most {MAX_ACTIONS} actions"));
-        }
         let action = match command {
             RuleCommand::Refuse(reason) => RuleAction::Refuse(one_line(truncated(
                 ascii_reason(&self.expand(reason)?).trim(),
@@ -143,6 +140,13 @@ impl Run<'_> {
             ),
             RuleCommand::Relay(host) => RuleAction::Relay(host.clone()),
         };
+        // Otherwise the number of a message's parts could make the rule fail.
+        if self.current_part.is_some() && self.rule.actions.contains(&action) {
+            return Ok(());
+        }
+        if self.rule.actions.len() == MAX_ACTIONS {
+            return Err(format!("a rule may take at most {MAX_ACTIONS} actions"));
+        }
         self.rule.actions.push(action);
         Ok(())
     }
