@@ -44,7 +44,12 @@ impl MailboxData {
 
     /// Whether the cluster's format level allows commits.
     pub fn is_available(&self) -> bool {
-        self.groups.consensus.level() >= MAILBOX_DATA_LEVEL
+        self.level() >= MAILBOX_DATA_LEVEL
+    }
+
+    /// The cluster's format level.
+    pub(crate) fn level(&self) -> u32 {
+        self.groups.consensus.level()
     }
 
     /// The records with these keys, in this order. Absent keys are left out.

@@ -44,7 +44,7 @@ pub enum ScriptError {
     /// The name is not allowed, for this reason.
     #[error("{0}")]
     InvalidName(String),
-    /// The script does not compile.
+    /// The script does not compile, or needs a higher format level.
     #[error(transparent)]
     Invalid(#[from] CompileError),
     /// The script exceeds [`MAX_SCRIPT_BYTES`].
@@ -125,7 +125,7 @@ impl Scripts {
 
     /// Adds or replaces a script, if it compiles.
     pub async fn put(&self, name: &str, script: &str) -> Result<(), ScriptError> {
-        check(name, script).await?;
+        check(name, script, self.data.level()).await?;
         self.change(|catalogue| {
             catalogue.require_room_for(name)?;
             Ok(vec![write(script_key(name), Some(script))])
@@ -141,7 +141,7 @@ impl Scripts {
         expected: Option<&str>,
         script: &str,
     ) -> Result<bool, ScriptError> {
-        check(name, script).await?;
+        check(name, script, self.data.level()).await?;
         let changed = self.change(|catalogue| {
             if catalogue.script(name).ok() != expected {
                 return Err(ScriptError::AlreadyExists);
@@ -239,12 +239,14 @@ fn write(key: String, value: Option<&str>) -> RecordWrite {
     RecordWrite { key, value: value.map(|value| Bytes::copy_from_slice(value.as_bytes())), version: 0 }
 }
 
-async fn check(name: &str, script: &str) -> Result<(), ScriptError> {
+async fn check(name: &str, script: &str, level: u32) -> Result<(), ScriptError> {
     check_name(name)?;
     check_size(script.len() as u64)?;
     let source = script.to_owned();
-    let compiled =
-        tokio::task::spawn_blocking(move || quorumail_sieve::compile_upload(&source).map(drop)).await;
+    let compile = move || {
+        quorumail_sieve::compile_upload(&source).and_then(|_| quorumail_sieve::check_level(&source, level))
+    };
+    let compiled = tokio::task::spawn_blocking(compile).await;
     Ok(compiled.map_err(|_| ScriptError::Unavailable)??)
 }
 

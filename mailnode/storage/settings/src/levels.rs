@@ -23,6 +23,10 @@ pub fn hold_back(
             level < MAILBOX_DATA_LEVEL && (clear(&mut record.sieve) | clear(&mut record.auto_reply)),
             "sieve and autoReply take effect",
         ),
+        (
+            quorumail_sieve::check_level(&record.sieve, level).is_err() && clear(&mut record.sieve),
+            "a Sieve script with these extensions takes effect",
+        ),
         (level < MAILBOX_DATA_LEVEL && clear(&mut record.shares), "shares take effect"),
         (level < MAILBOX_DATA_LEVEL && clear(&mut record.retention), "retention takes effect"),
         (level < TAGGED_LEVEL && clear(&mut record.user_forwarding), "allowUserForwarding takes effect"),

@@ -159,6 +159,16 @@ mod tests {
     }
 
     #[test]
+    fn a_script_waits_until_every_node_has_its_extensions() {
+        for (level, is_stored) in [(6, false), (7, true)] {
+            let sieve = r#"require "foreverypart"; foreverypart { stop; }"#.to_owned();
+            let (mut record, _, mut remainder) = split(MailboxSettings { sieve, ..released() }).unwrap();
+            assert_eq!(levels::hold_back(&mut record, &mut remainder, level).is_none(), is_stored);
+            assert_eq!(record.sieve.is_empty(), !is_stored);
+        }
+    }
+
+    #[test]
     fn the_store_sees_a_legal_hold_only_at_its_level() {
         for (level, is_held) in [(TAGGED_LEVEL, false), (ACCOUNTS_LEVEL, true)] {
             let (mut record, _, mut remainder) =

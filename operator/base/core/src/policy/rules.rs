@@ -50,6 +50,10 @@ pub(super) fn check_level(spec: &MailPolicySpec, level: u32) -> Result<(), Strin
     if level < WORDS_LEVEL && conditions.any(|conditions| !conditions.words.is_empty()) {
         return Err(format!("spec.rules: words needs format level {WORDS_LEVEL}; finish the upgrade"));
     }
+    for (index, rule) in spec.rules.iter().enumerate() {
+        quorumail_sieve::check_level(rule.sieve.as_deref().unwrap_or_default(), level)
+            .map_err(|error| format!("spec.rules[{index}] ({}): {error}", rule.name))?;
+    }
     Ok(())
 }
 
@@ -243,6 +247,13 @@ mod tests {
         let spec = spec("unless: {words: [NDA]}, then: {quarantine: true}");
         assert!(check_level(&spec, 5).unwrap_err().contains("finish the upgrade"));
         assert_eq!(check_level(&spec, 6), Ok(()));
+    }
+
+    #[test]
+    fn a_rule_with_a_new_sieve_extension_waits_for_the_end_of_an_upgrade() {
+        let spec = spec(r#"sieve: 'require "mime";'"#);
+        assert!(check_level(&spec, 6).unwrap_err().contains("needs format level 7"));
+        assert_eq!(check_level(&spec, 7), Ok(()));
     }
 
     #[test]
