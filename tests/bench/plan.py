@@ -33,7 +33,7 @@ def main() -> None:
             "offline": (base, False, 0, 0),
             "1 % replaced": (mailboxes(range(shift, count + shift)), True, 0, 2 * shift),
             "all removed": (DOMAIN, True, 0, count),
-            "all resources renamed": (mailboxes(range(count), name="person"), True, 0, 0),
+            "all resources renamed": (mailboxes(range(count), name="person"), True, 0, count),
             "all with a mistyped target": (mailboxes(range(count), forward="usre"), False, count, 0),
         }
         for case, (text, has_base, *expected) in cases.items():

@@ -9,29 +9,66 @@ const BOM: char = '\u{feff}';
 /// The merge key of YAML 1.1.
 const MERGE: &str = "<<";
 
-/// The text of a file, without byte order marks. YAML 1.2 section 5.2 gives the rules for detecting the encoding.
-pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
+/// Why a file or one of its documents cannot be read.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// With the number of the first such line.
+    #[error("line {0} is not valid UTF-8; save the file as UTF-8")]
+    InvalidUtf8(usize),
+    /// It starts like UTF-16.
+    #[error("it is not valid UTF-16; save the file as UTF-8")]
+    InvalidUtf16,
+    /// The parser's message, and advice on the likely cause.
+    #[error("{0}{advice}", advice = .1.map(|hint| format!("; {hint}")).unwrap_or_default())]
+    Syntax(String, Option<&'static str>),
+    /// The tag is not quoted: it may be a password that starts with `!`.
+    #[error("a value starts with `!`, which marks a YAML tag; put it in quotes")]
+    Tag,
+    /// A key is null, a list or a mapping.
+    #[error("a key is not a string; is a template placeholder left in the file?")]
+    ComplexKey,
+    /// A merge key has another value than mappings.
+    #[error("`<<` needs a mapping or a list of mappings, as in `<<: *defaults`")]
+    InvalidMerge,
+}
+
+/// The byte order of a file in UTF-16. YAML 1.2 section 5.2 gives the rules for detecting the encoding.
+fn byte_order(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
+    match bytes {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Some(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Some(u16::from_be_bytes),
+        _ => None,
+    }
+}
+
+/// Whether [`decode`] reads a file as UTF-16.
+pub fn is_utf16(bytes: &[u8]) -> bool {
+    byte_order(bytes).is_some()
+}
+
+/// The text of a file, without byte order marks.
+pub fn decode(bytes: &[u8]) -> Result<String, Error> {
+    let text = match byte_order(bytes) {
+        Some(unit) => utf16(bytes, unit)?,
+        None => String::from_utf8(bytes.to_vec()).map_err(|error| {
             let line = bytes[..error.utf8_error().valid_up_to()].split(|byte| *byte == b'\n').count();
-            format!("line {line} is not valid UTF-8; save the file as UTF-8")
+            Error::InvalidUtf8(line)
         })?,
     };
     // Concatenated files have a mark at the start of each part.
     Ok(text.trim_start_matches(BOM).replace("\n\u{feff}", "\n"))
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
     let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-    text.ok_or_else(|| "it is not valid UTF-16; save the file as UTF-8".to_owned())
+    text.ok_or(Error::InvalidUtf16)
 }
 
 /// The documents of a file. They end with the first syntax error, since nothing after it can be delimited.
-pub fn documents(text: &str) -> Vec<Result<Value, String>> {
+pub fn documents(text: &str) -> Vec<Result<Value, Error>> {
     // YAML parsers reject some JSON: escaped surrogate pairs, and several objects without `---` between them.
     let json: Result<Vec<Yaml>, _> = serde_json::Deserializer::from_str(text).into_iter().collect();
     if let Ok(documents) = json {
@@ -44,8 +81,7 @@ pub fn documents(text: &str) -> Vec<Result<Value, String>> {
         match Yaml::deserialize(document) {
             Ok(value) => documents.push(to_json(value)),
             Err(error) => {
-                let hint = hint(&error, text).map(|hint| format!("; {hint}")).unwrap_or_default();
-                documents.push(Err(format!("{error}{hint}")));
+                documents.push(Err(Error::Syntax(error.to_string(), hint(&error, text))));
                 break;
             }
         }
@@ -55,8 +91,14 @@ pub fn documents(text: &str) -> Vec<Result<Value, String>> {
 
 /// The likely cause of a syntax error, where the parser's message does not name it.
 fn hint(error: &serde_yaml::Error, text: &str) -> Option<&'static str> {
-    if error.to_string().starts_with("duplicate entry") {
-        return Some("separate objects with a line `---`");
+    // The parser's error has no kind, only this text.
+    if let Some((parent, key)) = error.to_string().split_once("duplicate entry with key ") {
+        let starts_object = ["\"apiVersion\"", "\"kind\""].iter().any(|first| key.starts_with(first));
+        return Some(if parent.is_empty() && starts_object {
+            "separate objects with a line `---`"
+        } else {
+            "write the key once, with all its values"
+        });
     }
     // The parser may notice a mistake some lines after it.
     let lines: Vec<&str> = text.lines().take(error.location()?.line()).collect();
@@ -72,25 +114,22 @@ fn hint(error: &serde_yaml::Error, text: &str) -> Option<&'static str> {
     })
 }
 
-fn to_json(value: Yaml) -> Result<Value, String> {
+fn to_json(value: Yaml) -> Result<Value, Error> {
     match value {
         Yaml::Sequence(items) => items.into_iter().map(to_json).collect(),
         Yaml::Mapping(mapping) => {
             let mut fields = fields(mapping)?;
-            // The API server treats `aliases:` without a value as an absent field.
+            // A client-side apply treats `aliases:` without a value as an absent field.
             fields.retain(|_, value| !value.is_null());
             Ok(Value::Object(fields))
         }
-        // The tag is not quoted: it may be a password that starts with `!`.
-        Yaml::Tagged(_) => {
-            Err("a value starts with `!`, which marks a YAML tag; put it in quotes".to_owned())
-        }
-        scalar => serde_json::to_value(scalar).map_err(|error| error.to_string()),
+        Yaml::Tagged(_) => Err(Error::Tag),
+        scalar => serde_json::to_value(scalar).map_err(|error| Error::Syntax(error.to_string(), None)),
     }
 }
 
 /// A mapping's own keys take precedence over merged ones, and earlier merged mappings over later ones.
-fn fields(mut mapping: serde_yaml::Mapping) -> Result<Map<String, Value>, String> {
+fn fields(mut mapping: serde_yaml::Mapping) -> Result<Map<String, Value>, Error> {
     let merged = match mapping.remove(MERGE) {
         Some(Yaml::Sequence(several)) => several,
         one => one.into_iter().collect(),
@@ -101,13 +140,13 @@ fn fields(mut mapping: serde_yaml::Mapping) -> Result<Map<String, Value>, String
             Yaml::String(text) => text,
             Yaml::Number(number) => number.to_string(),
             Yaml::Bool(flag) => flag.to_string(),
-            _ => return Err("a key is not a string; is a template placeholder left in the file?".to_owned()),
+            _ => return Err(Error::ComplexKey),
         };
         all.insert(key, to_json(value)?);
     }
     for defaults in merged {
         let Yaml::Mapping(defaults) = defaults else {
-            return Err("`<<` needs a mapping or a list of mappings, as in `<<: *defaults`".to_owned());
+            return Err(Error::InvalidMerge);
         };
         for (key, value) in fields(defaults)? {
             all.entry(key).or_insert(value);
@@ -131,10 +170,10 @@ mod tests {
             for bytes in [source.as_bytes(), &little, &big] {
                 assert_eq!(decode(bytes).unwrap(), text);
             }
-            assert!(decode(&little[..little.len() - 1]).unwrap_err().contains("UTF-16"));
+            assert_eq!(decode(&little[..little.len() - 1]), Err(Error::InvalidUtf16));
         }
         assert_eq!(decode(marked.repeat(2).as_bytes()).unwrap(), text.repeat(2));
-        assert!(decode(b"a: b\nname: J\xfcrgen").unwrap_err().starts_with("line 2 is not valid UTF-8"));
+        assert_eq!(decode(b"a: b\nname: J\xfcrgen"), Err(Error::InvalidUtf8(2)));
     }
 
     #[test]
@@ -158,15 +197,17 @@ mod tests {
             ("a:\n\tb: c\n", "not tabs"),
             ("a:\u{a0}b\nc: d\n", "U+00A0"),
             ("// note\n{\n  \"a\": 1\n}\n", "comments"),
+            ("resources: [a]\nresources: [b]\n", "write the key once"),
+            ("spec:\n  kind: a\n  kind: b\n", "write the key once"),
         ] {
-            let error = documents(text).pop().unwrap().unwrap_err();
+            let error = documents(text).pop().unwrap().unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");
         }
     }
 
     #[test]
     fn a_forgotten_separator_is_an_error() {
-        let error = documents("kind: A\nspec: {}\nkind: B\nspec: {}\n").remove(0).unwrap_err();
+        let error = documents("kind: A\nspec: {}\nkind: B\nspec: {}\n").remove(0).unwrap_err().to_string();
         assert!(error.contains("\"kind\"") && error.contains("`---`"), "{error}");
     }
 }

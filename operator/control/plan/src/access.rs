@@ -14,14 +14,15 @@ use quorumail_crds::MailPolicy;
 use crate::{
     accounts::{Recipients, Settings},
     changes::Comparison,
-    report::{Access, Plan, Way},
-    resource::Id,
+    report::{Access, Finding, Plan, Way, cause},
+    resource::{Id, Resources},
 };
 
 pub(crate) fn report(
     comparison: &Comparison<'_>,
     old: &[Arc<MailPolicy>],
     new: &[Arc<MailPolicy>],
+    desired: &Resources,
     plan: &mut Plan,
 ) {
     let Comparison { before, after, survivors, .. } = comparison;
@@ -56,6 +57,15 @@ pub(crate) fn report(
 
     for (address, old) in &before.addresses {
         if let Some(new) = after.owner(address).filter(|new| survivors.get(old.as_str()) != Some(new)) {
+            if !survivors.contains_key(old.as_str()) {
+                let message = format!(
+                    "{address} passes to another account in the change that removes its holder, so the new holder \
+                     also gets what other servers are still retrying; leave it unused for a few days to avoid that"
+                );
+                let finding = Finding::warning(cause::NEW_HOLDER, message);
+                let resource = after.accounts[new].resource.as_ref().and_then(|id| desired.get(id));
+                plan.findings.extend(resource.map(|resource| resource.locate("spec", finding)));
+            }
             let detail = Some(format!("it belonged to {old}"));
             plan.access.push(Access { whose: address.clone(), who: new.clone(), by: Way::Address, detail });
         }

@@ -131,6 +131,12 @@ impl<'a> Recipients<'a> {
         self.domains.get(domain_of(&address)).map(|(own, _)| at(&address, own)).unwrap_or(address)
     }
 
+    /// An address at the primary name of its domain, and then in each alias domain.
+    pub(crate) fn spellings(&self, address: &str) -> impl Iterator<Item = String> {
+        let aliases = self.domain(address).into_iter().flat_map(|domain| &domain.aliases);
+        std::iter::once(address.to_owned()).chain(aliases.map(|alias| at(address, alias)))
+    }
+
     /// The name of the account that has this address, or the address without its `+detail`.
     pub(crate) fn owner(&self, address: &str) -> Option<&'a String> {
         let address = self.canonical(address);

@@ -16,20 +16,17 @@ use serde_json::{Value, json};
 use crate::{
     Files, Live,
     files::Object,
+    metadata::{self, Problems},
     nearest::nearest,
     report::{Baseline, Finding, Plan, Severity, cause},
     resource::{CLUSTER, DOMAIN, Id, LIST, MAILBOX, NAMESPACE, Resource, Resources, Typed, text},
+    scalars,
     scope::Scope,
     simulation::Conditions,
 };
 
 /// Names in one note.
 const MAX_NAMED: usize = 5;
-#[rustfmt::skip]
-const METADATA_FIELDS: [&str; 15] = [
-    "name", "namespace", "labels", "annotations", "finalizers", "ownerReferences", "generateName", "uid", "generation",
-    "resourceVersion", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "managedFields", "selfLink",
-];
 
 /// Moves what the readers found into the plan, and gives every object a namespace.
 pub(crate) fn report_reading(
@@ -40,6 +37,7 @@ pub(crate) fn report_reading(
 ) {
     (plan.resources, plan.skipped) = (files.objects.len(), std::mem::take(&mut files.skipped));
     plan.findings.append(&mut files.findings);
+    plan.notes.append(&mut files.notes);
     if files.is_incomplete {
         plan.partial
             .push("Some input cannot be read, so removals and missing names are not reported.".to_owned());
@@ -70,10 +68,11 @@ pub(crate) fn report_reading(
         (None, None) => Baseline::Nothing,
     };
     let namespace = live.map_or_else(|| implied_namespace(files), |live| live.namespace.clone());
-    for Files { objects, context, .. } in [Some(files), base].into_iter().flatten() {
+    for Files { objects, context, .. } in [Some(&mut *files), base].into_iter().flatten() {
         let unplaced = objects.iter_mut().chain(context).filter(|object| object.id.namespace.is_empty());
         unplaced.for_each(|object| object.id.namespace.clone_from(&namespace));
     }
+    plan.findings.extend(scalars::findings(files));
 }
 
 /// The namespace of the MailCluster or, without one, the only one that is named. The tool that applies the files sets it.
@@ -304,6 +303,7 @@ pub(crate) fn apply(
                         Finding::warning(warning.reason, warning.message),
                     );
                 }
+                plan.findings.extend(metadata::ignored_annotations(&resource));
                 desired.insert(id, resource);
             }
             Err(problems) => {
@@ -314,8 +314,6 @@ pub(crate) fn apply(
     }
     (desired, refused)
 }
-
-type Problems = Vec<(String, Finding)>;
 
 /// `is_unserved` stands in for the status that an object of the base branch lacks.
 fn admit(
@@ -349,32 +347,7 @@ fn admit(
 fn validate(Object { id, value, .. }: &mut Object, old: Option<&Value>) -> Problems {
     let invalid =
         |field: &str, message: String| (field.to_owned(), Finding::error(reason::INVALID_SPEC, message));
-    let mut problems = Problems::new();
-    // RFC 1123 2.1, as Kubernetes applies it.
-    let is_label = |label: &str| {
-        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-        !label.is_empty() && label.chars().all(is_allowed) && !label.starts_with('-') && !label.ends_with('-')
-    };
-    let rule = "must consist of lower-case letters, digits and hyphens";
-    if id.name.len() > 253 || !id.name.split('.').all(is_label) {
-        problems.push(invalid(
-            "metadata.name",
-            format!("metadata.name {:?} {rule}, with dots between words", id.name),
-        ));
-    }
-    if id.namespace.len() > 63 || !is_label(&id.namespace) {
-        problems.push(invalid("metadata.namespace", format!("metadata.namespace {:?} {rule}", id.namespace)));
-    }
-    for (name, inner) in value["metadata"].as_object().into_iter().flatten() {
-        let field = format!("metadata.{name}");
-        if !METADATA_FIELDS.contains(&name.as_str()) {
-            let (field, finding) = invalid(&field, format!("{field} is not a field of this kind"));
-            problems.push((field, finding.suggesting(nearest(name, &METADATA_FIELDS.map(str::to_owned)))));
-        }
-        for (key, _) in inner.as_object().into_iter().flatten().filter(|(_, value)| !value.is_string()) {
-            problems.push(invalid(&field, format!("{field}.{key} must be a string; put it in quotes")));
-        }
-    }
+    let mut problems = metadata::problems(id, &value["metadata"]);
     for violation in check::admit(value, old) {
         let suggestion =
             nearest(violation.field.rsplit('.').next().unwrap_or_default(), &violation.known_fields);

@@ -3,19 +3,29 @@
 use std::collections::{BTreeSet, HashMap};
 
 use quorumail_core::accounts::{change::Topic, gate::Policy};
-use quorumail_crds::mailbox::Usage;
+use quorumail_crds::{
+    AWAITS_RESTORE_ANNOTATION, GROUP, PAUSED_ANNOTATION,
+    mailbox::Usage,
+    mailcluster::{removals::REMOVAL_ANNOTATION, storage::CONFIRM_STORAGE_CLASS_ANNOTATION},
+};
 
 use crate::{
     accounts::{Account, Recipients},
     admission::Existing,
     removals::deletes_volumes,
-    report::{Action, Change, Plan},
-    resource::{LASTING_KINDS, NAMESPACE, Resource, Resources, Typed},
+    report::{Action, Change, Finding, Plan, cause},
+    resource::{Id, LASTING_KINDS, NAMESPACE, Resource, Resources, Typed},
     simulation::Members,
+    volumes,
 };
 
 /// The fields whose change is reported as a rename or a suspension.
 const EXPLAINED_FIELDS: [&str; 3] = ["address", "domain", "suspended"];
+/// The fields of a Mailbox whose change suggests another person.
+const PERSONAL_FIELDS: [&str; 2] = ["displayName", "passwordSecretRef"];
+/// The annotations whose removal counts in a cluster, where the operator writes others that no file has.
+const USER_ANNOTATIONS: [&str; 4] =
+    [PAUSED_ANNOTATION, REMOVAL_ANNOTATION, CONFIRM_STORAGE_CLASS_ANNOTATION, AWAITS_RESTORE_ANNOTATION];
 
 /// The directory of one MailCluster before and after the change.
 pub(crate) struct Comparison<'a> {
@@ -31,6 +41,15 @@ impl<'a> Comparison<'a> {
         let survivors =
             after.accounts.iter().filter_map(|(name, account)| Some((account.origin.as_deref()?, name)));
         Self { before, after, existing, survivors: survivors.collect() }
+    }
+
+    /// The new and the old resource of each account that passes from one to another.
+    pub(crate) fn handovers(&self) -> impl Iterator<Item = (Id, Id)> {
+        self.survivors.iter().filter_map(|(old, new)| {
+            let old = self.before.accounts.get(*old)?.resource.as_ref()?;
+            let new = self.after.accounts[*new].resource.as_ref().filter(|new| *new != old)?;
+            Some((new.clone(), old.clone()))
+        })
     }
 
     pub(crate) fn report_accounts(&self, plan: &mut Plan) {
@@ -69,19 +88,32 @@ pub(crate) fn of_account(action: Action, name: &str, account: &Account, existing
 }
 
 /// Reports the updates of all kinds, and the creations and removals of those that are no accounts.
-pub(crate) fn report_resources(before: &Existing, desired: &Resources, plan: &mut Plan) {
+pub(crate) fn report_resources(
+    before: &Existing,
+    desired: &Resources,
+    handovers: &HashMap<Id, Id>,
+    plan: &mut Plan,
+) {
     let existing = &before.resources;
     let is_lasting = |resource: &&Resource| LASTING_KINDS.contains(&resource.id.kind.as_str());
-    for new in desired.values().filter(|resource| resource.place.is_some()).filter(is_lasting) {
+    let is_affected = |resource: &&Resource| resource.place.is_some() || handovers.contains_key(&resource.id);
+    for new in desired.values().filter(is_affected).filter(is_lasting) {
         let change = |action| Change::new(action, &new.id.kind, new.account_name().unwrap_or(&new.id.path()));
-        match existing.get(&new.id) {
+        match existing.get(handovers.get(&new.id).unwrap_or(&new.id)) {
             None if new.account_name().is_none() => plan.changes.push(change(Action::Create)),
-            Some(old) if old.value["spec"] != new.value["spec"] => {
-                let fields = changed_fields(old, new);
+            Some(old) => {
+                let mut fields = changed_fields(old, new);
+                if old.id != new.id {
+                    plan.findings.extend(takeover(old, new, &fields));
+                    let field = if old.id.name == new.id.name { "namespace" } else { "name" };
+                    fields.insert(0, format!("metadata.{field}"));
+                }
+                fields.extend(changed_annotations(old, new, before.is_live));
+                plan.findings.extend(volumes::class_change(old, new, before.is_live));
                 plan.changes
                     .extend((!fields.is_empty()).then(|| Change { fields, ..change(Action::Update) }));
             }
-            _ => {}
+            None => {}
         }
     }
     for old in existing.values().filter(|old| old.account_name().is_none() && !desired.contains_key(&old.id))
@@ -96,7 +128,36 @@ pub(crate) fn report_resources(before: &Existing, desired: &Resources, plan: &mu
     }
 }
 
+/// Warns if a new resource that gets an existing account seems to be meant for a new one.
+fn takeover(old: &Resource, new: &Resource, fields: &[String]) -> Option<Finding> {
+    let consequence = match new.typed {
+        Typed::Mailbox(_) if fields.iter().any(|field| PERSONAL_FIELDS.contains(&field.as_str())) => {
+            "with all its mail; for another person, set a new spec.holder, and the mailbox starts empty"
+        }
+        Typed::List(_) if !fields.is_empty() => {
+            "with its archive and subscriptions; for a new list, choose another address"
+        }
+        Typed::Domain(_) if !fields.is_empty() => "with its accounts, to which the new settings apply",
+        _ => return None,
+    };
+    let message = format!("takes over {} from {} {consequence}", old.account_name()?, old.id);
+    Some(new.locate("metadata.name", Finding::warning(cause::TAKEOVER, message)))
+}
+
+fn changed_annotations(old: &Resource, new: &Resource, is_live: bool) -> BTreeSet<String> {
+    let all = [old, new].into_iter().filter_map(|one| one.value["metadata"]["annotations"].as_object());
+    let is_changed = |key: &&String| {
+        key.split_once('/').is_some_and(|(prefix, _)| prefix == GROUP)
+            && old.annotation(key) != new.annotation(key)
+            && (!is_live || new.annotation(key).is_some() || USER_ANNOTATIONS.contains(&key.as_str()))
+    };
+    all.flat_map(|annotations| annotations.keys()).filter(is_changed).cloned().collect()
+}
+
 fn changed_fields(old: &Resource, new: &Resource) -> Vec<String> {
+    if old.value["spec"] == new.value["spec"] {
+        return Vec::new();
+    }
     let (is_account, old, new) = (new.account_name().is_some(), old.spec(), new.spec());
     let names: BTreeSet<&String> =
         [&old, &new].into_iter().filter_map(|spec| spec.as_object()).flat_map(|spec| spec.keys()).collect();

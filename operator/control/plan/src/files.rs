@@ -17,6 +17,7 @@ use quorumail_dev::{
 use serde_json::Value;
 
 use crate::{
+    generators,
     report::{Finding, cause},
     resource::{Id, NAMESPACE, SECRET, text},
 };
@@ -37,6 +38,8 @@ const MAX_DEPTH: usize = 32;
 pub(crate) struct SourceFile {
     pub(crate) name: String,
     pub(crate) text: String,
+    /// Whether a kustomization lists it.
+    pub(crate) is_kustomized: bool,
 }
 
 /// A node of a file.
@@ -73,6 +76,7 @@ pub struct Files {
     pub(crate) context: Vec<Object>,
     pub(crate) skipped: BTreeMap<String, usize>,
     pub(crate) findings: Vec<Finding>,
+    pub(crate) notes: Vec<String>,
     /// Files in the folders that are not read because of their extension.
     pub(crate) other_files: Vec<String>,
     /// Whether objects may be missing because something could not be read.
@@ -88,6 +92,8 @@ pub struct Files {
 struct Context<'a> {
     /// It merely lies in a folder, and may be meant for another program.
     is_discovered: bool,
+    /// A kustomization lists it.
+    is_kustomized: bool,
     /// That of the outermost kustomization that sets one.
     namespace: Option<&'a str>,
 }
@@ -193,8 +199,9 @@ impl Files {
         entries: &[PathBuf],
         outer: Context<'_>,
     ) -> Result<(), String> {
-        let kustomization = yaml::documents(&read(fs::File::open(file))?).into_iter().next().transpose()?;
-        let kustomization = kustomization.unwrap_or_default();
+        let source = yaml::decode(&read(fs::File::open(file))?).map_err(|error| error.to_string())?;
+        let kustomization = yaml::documents(&source).into_iter().next().transpose();
+        let kustomization = kustomization.map_err(|error| error.to_string())?.unwrap_or_default();
         let needs_build = |what: &str| {
             format!(
                 "{what}, which needs kustomize: kustomize build {} | quorumail plan -f -",
@@ -207,14 +214,38 @@ impl Files {
         }
         let names = ["bases", "resources"].into_iter().filter_map(|field| kustomization[field].as_array());
         let namespace = outer.namespace.or(kustomization["namespace"].as_str());
+        let context = Context { is_discovered: false, is_kustomized: true, namespace };
         let mut listed = BTreeSet::new();
         for name in names.flatten().map(text) {
             let path = folder.join(name);
             if !path.exists() && (name.contains(':') || name.starts_with("github.com/")) {
                 return Err(needs_build("has a remote resource"));
             }
-            self.read_path(&path, Context { is_discovered: false, namespace });
+            match confined(folder, name) {
+                Ok(path) => self.read_path(&path, context),
+                Err(error) => self.unreadable(&file.display().to_string(), &error),
+            }
             listed.insert(path);
+        }
+        let source =
+            Arc::new(SourceFile { name: file.display().to_string(), text: source, is_kustomized: true });
+        for (index, generator) in
+            kustomization["secretGenerator"].as_array().into_iter().flatten().enumerate()
+        {
+            let place =
+                Place { file: Arc::clone(&source), document: 0, path: format!("secretGenerator[{index}]") };
+            if ["merge", "replace"].contains(&text(&generator["behavior"])) {
+                // It then counts among the Secrets that are not checked.
+                self.context.retain(|one| one.id.kind != SECRET || generator["name"] != one.id.name);
+                continue;
+            }
+            let read_file = |name: &str| {
+                read(fs::File::open(confined(folder, name)?)).map_err(|error| format!("{name}: {error}"))
+            };
+            match generators::secret(generator, &kustomization["generatorOptions"], read_file) {
+                Ok(secret) => self.take(secret, place, context),
+                Err(error) => self.unreadable_at(&place, &error),
+            }
         }
         for entry in entries.iter().filter(|entry| is_resource_file(entry) && entry.is_file()) {
             if entry != file
@@ -229,10 +260,20 @@ impl Files {
     }
 
     fn read_stream(&mut self, name: &str, stream: io::Result<impl Read>, context: Context<'_>) {
-        let file = match read(stream) {
-            Ok(text) => Arc::new(SourceFile { name: name.to_owned(), text }),
+        let decoded = read(stream).and_then(|bytes| {
+            Ok((yaml::decode(&bytes).map_err(|error| error.to_string())?, yaml::is_utf16(&bytes)))
+        });
+        let (text, is_utf16) = match decoded {
+            Ok(decoded) => decoded,
             Err(error) => return self.unreadable(name, &error),
         };
+        let truncated =
+            "is UTF-16, of which kustomize and Flux read only the first document; save it as UTF-8";
+        if is_utf16 && context.is_kustomized {
+            return self.unreadable(name, truncated);
+        }
+        self.notes.extend(is_utf16.then(|| format!("{name} {truncated}.")));
+        let file = Arc::new(SourceFile { name: name.to_owned(), text, is_kustomized: context.is_kustomized });
         let before = (self.count, self.findings.len());
         for (document, parsed) in yaml::documents(&file.text).into_iter().enumerate() {
             let place = Place { file: Arc::clone(&file), document, path: String::new() };
@@ -243,7 +284,7 @@ impl Files {
                     let hint = "if this is a template, render it first, as in helm template CHART | quorumail plan -f -";
                     self.unreadable_at(&place, &format!("{error}; {hint}"));
                 }
-                Err(error) => self.unreadable_at(&place, &error),
+                Err(error) => self.unreadable_at(&place, &error.to_string()),
             }
         }
         if before == (self.count, self.findings.len()) {
@@ -321,12 +362,24 @@ impl Files {
     }
 }
 
-fn read(stream: io::Result<impl Read>) -> Result<String, String> {
+/// The path that a kustomization in `folder` names. By default, kustomize loads no file from outside that folder.
+fn confined(folder: &Path, name: &str) -> Result<PathBuf, String> {
+    let path = folder.join(name);
+    match (path.canonicalize(), folder.canonicalize()) {
+        (Ok(real), Ok(root)) if real.is_file() && !real.starts_with(&root) => Err(format!(
+            "{name} leads to a file outside the folder, which kustomize refuses; move the file, or, if your tool \
+             allows it, pipe the tool's output into quorumail plan -f -"
+        )),
+        _ => Ok(path),
+    }
+}
+
+fn read(stream: io::Result<impl Read>) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let read = stream.and_then(|stream| stream.take(MAX_FILE + 1).read_to_end(&mut bytes));
     match read {
         Ok(length) if length as u64 > MAX_FILE => Err(format!("is larger than {MAX_FILE} bytes; split it")),
-        Ok(_) => yaml::decode(&bytes),
+        Ok(_) => Ok(bytes),
         Err(error) => Err(format!("failed to read: {error}")),
     }
 }

@@ -11,19 +11,23 @@ mod changes;
 mod clusters;
 mod files;
 mod findings;
+mod generators;
 mod lines;
 mod live;
 mod loops;
+mod metadata;
 mod nearest;
 mod passwords;
 mod removals;
 mod render;
 mod report;
 mod resource;
+mod scalars;
 mod scope;
 mod simulation;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -49,7 +53,8 @@ pub use self::{
 pub async fn plan(mut files: Files, mut base: Option<Files>, live: Option<Live>) -> Plan {
     let mut plan = Plan::default();
     admission::report_reading(&mut files, base.as_mut(), live.as_ref(), &mut plan);
-    let base_secrets = base.as_ref().map(passwords::Secrets::new).unwrap_or_default();
+    let (has_base, base_secrets) =
+        (base.is_some(), base.as_ref().map(passwords::Secrets::new).unwrap_or_default());
     let mut secrets = passwords::Secrets::new(&files);
     let existing = Existing::new(&files, base, live, &mut plan);
 
@@ -62,10 +67,19 @@ pub async fn plan(mut files: Files, mut base: Option<Files>, live: Option<Live>)
         let _ = old_clusters.add(&mut old_members, resource, Role::Existing);
     }
     let (mut simulations, mut old_conditions) = (BTreeMap::new(), Conditions::new());
+    let (mut former, mut handovers) = (HashMap::new(), HashMap::new());
     let unusable = if existing.is_live { HashMap::new() } else { base_secrets.unusable(&existing.resources) };
     for (id, members) in old_members {
         let (mut simulation, policies) = (Simulation::default(), members.policies.clone());
         old_conditions.extend(run(&mut simulation, members, &unusable, &mut plan).await);
+        former.extend(
+            simulation
+                .accounts
+                .0
+                .keys()
+                .filter(|name| !name.contains('@'))
+                .map(|name| (name.clone(), id.clone())),
+        );
         simulations.insert(id, (simulation, policies));
     }
 
@@ -87,6 +101,7 @@ pub async fn plan(mut files: Files, mut base: Option<Files>, live: Option<Live>)
             continue;
         };
         let (policies, approvals) = (members.policies.clone(), changes::approvals(&members));
+        let knows_cluster = members.cluster.is_some() || existing.is_dev;
         let conditions = run(&mut simulation, members, &unusable, &mut plan).await;
         let after = Recipients::new(&simulation.accounts);
         review.report(&conditions, &after, &mut plan);
@@ -95,13 +110,16 @@ pub async fn plan(mut files: Files, mut base: Option<Files>, live: Option<Live>)
             let comparison = Comparison::new(&before, &after, &existing);
             let count = plan.changes.len() + plan.access.len();
             comparison.report_accounts(&mut plan);
-            removals::report(&comparison, &simulation, &mut plan);
-            access::report(&comparison, &old_policies, &policies, &mut plan);
+            handovers.extend(comparison.handovers());
+            plan.findings.extend(volumes::replacement(&id, &after, &former, &existing, &desired));
+            removals::report(&comparison, &simulation, knows_cluster, &mut plan);
+            access::report(&comparison, &old_policies, &policies, &desired, &mut plan);
             plan.notes.extend(approvals.filter(|_| plan.changes.len() + plan.access.len() > count));
         }
     }
     if plan.compared_with != Baseline::Nothing {
-        changes::report_resources(&existing, &desired, &mut plan);
+        changes::report_resources(&existing, &desired, &handovers, &mut plan);
+        secrets.report_changes(has_base.then_some(&base_secrets), &desired, &mut plan);
         removals::warn(&mut plan);
     }
     lines::resolve(&mut plan.findings);

@@ -1,4 +1,4 @@
-//! Finds the line of each finding. Only files with findings are parsed for it, each once.
+//! Walks the nodes of a file with their paths and lines, to find the line of each finding.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -22,11 +22,11 @@ pub(crate) fn resolve(findings: &mut [Finding]) {
             .extend(lineage(&place.path).map(|path| (path.to_owned(), None)));
     }
     for (file, wanted) in files.values_mut() {
-        let (mut document, mut lines_before) = (0, 0);
-        for part in json_documents(&file.text).unwrap_or_else(|| vec![&file.text]) {
-            scan(part, &mut document, lines_before, wanted);
-            lines_before += part.matches('\n').count();
-        }
+        visit(&file.text, |node| {
+            if let Some(line) = wanted.get_mut(&node.document).and_then(|lines| lines.get_mut(node.path)) {
+                line.get_or_insert(node.line);
+            }
+        });
     }
     for finding in findings {
         let Some(place) = finding.place.take() else { continue };
@@ -35,8 +35,25 @@ pub(crate) fn resolve(findings: &mut [Finding]) {
     }
 }
 
+/// A node of a file. A key has the path of its value.
+pub(crate) struct Node<'a> {
+    pub(crate) document: usize,
+    pub(crate) path: &'a str,
+    line: usize,
+    pub(crate) is_key: bool,
+    pub(crate) event: &'a Event<'a>,
+}
+
+pub(crate) fn visit(text: &str, mut visitor: impl FnMut(Node<'_>)) {
+    let (mut document, mut lines_before) = (0, 0);
+    for part in json_documents(text).unwrap_or_else(|| vec![text]) {
+        scan(part, &mut document, lines_before, &mut visitor);
+        lines_before += part.matches('\n').count();
+    }
+}
+
 /// A path and its parents.
-fn lineage(path: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn lineage(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |path| {
         (!path.is_empty()).then(|| &path[..path.rfind(['.', '[']).unwrap_or(0)])
     })
@@ -62,7 +79,7 @@ struct Collection {
     path_length: usize,
 }
 
-fn scan(text: &str, document: &mut usize, lines_before: usize, wanted: &mut Wanted) {
+fn scan(text: &str, document: &mut usize, lines_before: usize, visitor: &mut impl FnMut(Node<'_>)) {
     let (mut open, mut path) = (Vec::<Collection>::new(), String::new());
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         match event {
@@ -78,20 +95,20 @@ fn scan(text: &str, document: &mut usize, lines_before: usize, wanted: &mut Want
             }
             _ => continue,
         }
+        let is_key = open.last().is_some_and(|parent| parent.is_mapping && parent.nodes % 2 == 0);
         if let Some(parent) = open.last_mut() {
             if !parent.is_mapping {
                 path.truncate(parent.path_length);
                 path.push_str(&format!("[{}]", parent.nodes));
-            } else if parent.nodes % 2 == 0 {
+            } else if is_key {
                 path.truncate(parent.path_length);
                 let key = if let Event::Scalar(key, ..) = &event { key } else { "?" };
                 path.extend([if parent.path_length == 0 { "" } else { "." }, key]);
             }
             parent.nodes += 1;
         }
-        if let Some(line) = wanted.get_mut(document).and_then(|lines| lines.get_mut(&path)) {
-            line.get_or_insert(lines_before + span.start.line());
-        }
+        let line = lines_before + span.start.line();
+        visitor(Node { document: *document, path: &path, line, is_key, event: &event });
         let is_mapping = matches!(event, Event::MappingStart(..));
         if is_mapping || matches!(event, Event::SequenceStart(..)) {
             open.push(Collection { is_mapping, nodes: 0, path_length: path.len() });

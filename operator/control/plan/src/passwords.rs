@@ -12,17 +12,28 @@ use quorumail_dev::check;
 
 use crate::{
     Files,
-    report::{Finding, Plan},
+    generators::NEEDS_HASH,
+    report::{Action, Baseline, Change, Finding, Plan},
     resource::{Id, Resource, Resources, SECRET, Typed, text},
 };
 
 /// Why a Mailbox has no password.
 pub(crate) type Unusable = HashMap<Id, Observed>;
 
-/// The keys of each Secret, with the reason if the value is no password.
+/// A value of a Secret.
+struct Entry {
+    /// Only to be compared.
+    value: Vec<u8>,
+    /// Why it is no password.
+    problem: Option<String>,
+}
+
+/// The Secrets of the files.
 #[derive(Default)]
 pub(crate) struct Secrets {
-    keys: HashMap<Id, BTreeMap<String, Option<String>>>,
+    keys: BTreeMap<Id, BTreeMap<String, Entry>>,
+    /// Those that are applied under another name than the files give them.
+    hashed: BTreeSet<Id>,
     /// Of the Secrets that the API server would refuse.
     findings: Vec<Finding>,
 }
@@ -61,10 +72,13 @@ impl Secrets {
                     };
                     let is_hidden = is_ciphertext(written) || is_ciphertext(&plain);
                     let problem = Credential::from_secret(&plain).err().filter(|_| !is_hidden);
-                    keys.insert(key.clone(), problem.map(|problem| problem.to_string()));
+                    let problem = problem.map(|problem| problem.to_string());
+                    let value = if is_hidden { written.to_vec() } else { plain };
+                    keys.insert(key.clone(), Entry { value, problem });
                     !is_hidden
                 });
             }
+            secrets.hashed.extend((value[NEEDS_HASH] == true).then(|| secret.id.clone()));
             let problems = check::secret(&mut value);
             if problems.is_empty() {
                 secrets.keys.insert(secret.id.clone(), keys);
@@ -80,7 +94,14 @@ impl Secrets {
     pub(crate) fn unusable(&self, resources: &Resources) -> Unusable {
         let unusable = references(resources).filter_map(|(mailbox, secret, SecretKeyRef { name, key })| {
             let (reason, message) = match self.keys.get(&secret)?.get(key) {
-                Some(problem) => {
+                _ if self.hashed.contains(&secret) => (
+                    reason::SECRET_NOT_FOUND,
+                    format!(
+                        "kustomize appends a hash to the name of Secret {name}, but not to this reference; set \
+                         disableNameSuffixHash: true"
+                    ),
+                ),
+                Some(Entry { problem, .. }) => {
                     (reason::SECRET_INVALID, format!("key `{key}` of Secret {name} {}", problem.as_ref()?))
                 }
                 None => (
@@ -91,6 +112,28 @@ impl Secrets {
             Some((mailbox.id.clone(), Observed::no(kind::READY, reason, message)))
         });
         unusable.collect()
+    }
+
+    /// Reports the keys whose values change, in the namespaces that have resources.
+    pub(crate) fn report_changes(&self, base: Option<&Self>, desired: &Resources, plan: &mut Plan) {
+        let Some(base) = base else {
+            if plan.compared_with == Baseline::Cluster && !self.keys.is_empty() {
+                plan.notes
+                    .push("The cluster's Secrets are not read, so changed values need --base.".to_owned());
+            }
+            return;
+        };
+        let namespaces: BTreeSet<&String> = desired.keys().map(|id| &id.namespace).collect();
+        for (id, new) in self.keys.iter().filter(|(id, _)| namespaces.contains(&id.namespace)) {
+            let Some(old) = base.keys.get(id) else { continue };
+            let differs =
+                |key: &&String| old.get(*key).map(|one| &one.value) != new.get(*key).map(|one| &one.value);
+            let keys: BTreeSet<&String> = old.keys().chain(new.keys()).filter(differs).collect();
+            if !keys.is_empty() {
+                let fields = keys.into_iter().cloned().collect();
+                plan.changes.push(Change { fields, ..Change::new(Action::Update, SECRET, &id.path()) });
+            }
+        }
     }
 
     /// Reports invalid Secrets, and those that the Mailboxes need and the files lack.

@@ -19,7 +19,7 @@ const REVERT_SECONDS: u64 = 86_400;
 const YEAR_SECONDS: u64 = 365 * 86_400;
 
 /// The outcome for each name that the rounds have announced as removed. A deliberate removal is not announced.
-fn deferrals(simulation: &Simulation) -> HashMap<String, Outcome> {
+fn deferrals(simulation: &Simulation, knows_cluster: bool) -> HashMap<String, Outcome> {
     let announced = simulation.announced();
     let mass: HashSet<&String> =
         announced.iter().filter(|one| one.is_mass).map(|one| &one.namespace).collect();
@@ -27,7 +27,8 @@ fn deferrals(simulation: &Simulation) -> HashMap<String, Outcome> {
     for request in &announced {
         let outcome = match request.defer_seconds {
             _ if mass.contains(&request.namespace) => Outcome::DeferredUntilConfirmed,
-            0 => Outcome::Refused,
+            0 if knows_cluster => Outcome::Refused,
+            0 => Outcome::RefusedOrDeferred,
             seconds => Outcome::Deferred { seconds },
         };
         all.extend(request.names.iter().map(|name| (name.clone(), outcome.clone())));
@@ -36,9 +37,14 @@ fn deferrals(simulation: &Simulation) -> HashMap<String, Outcome> {
 }
 
 /// Reports the accounts that a simulation has removed, and the addresses that stop receiving.
-pub(crate) fn report(comparison: &Comparison<'_>, simulation: &Simulation, plan: &mut Plan) {
+pub(crate) fn report(
+    comparison: &Comparison<'_>,
+    simulation: &Simulation,
+    knows_cluster: bool,
+    plan: &mut Plan,
+) {
     let Comparison { before, after, existing, survivors } = comparison;
-    let deferrals = deferrals(simulation);
+    let deferrals = deferrals(simulation, knows_cluster);
     // Its domain may have been renamed first.
     let deferral = |name: &str| deferrals.get(name).or_else(|| deferrals.get(&after.canonical(name)));
     for (account, keep_seconds) in &simulation.removed {
@@ -69,17 +75,22 @@ pub(crate) fn report(comparison: &Comparison<'_>, simulation: &Simulation, plan:
     };
     let mut stop =
         |address: String, outcome| plan.stopped_addresses.push(StoppedAddress { address, outcome });
-    for (address, old) in before.addresses.iter().filter(|(_, owner)| before.accounts[**owner].receives()) {
-        match after.owner(address) {
-            Some(owner) if after.accounts[owner].receives() => {}
-            Some(_) => stop(address.clone(), Outcome::Refused),
-            None => stop(address.clone(), outcome(address, old, fallback(after, address))),
+    for (own, old) in before.addresses.iter().filter(|(_, owner)| before.accounts[**owner].receives()) {
+        // `*@DOMAIN` stands for the addresses in an alias domain that is removed.
+        let is_listed = |address: &String| address == own || after.domain(address).is_some();
+        for address in before.spellings(own).filter(is_listed) {
+            match after.owner(&address) {
+                Some(owner) if after.accounts[owner].receives() => {}
+                Some(_) => stop(address, Outcome::Refused),
+                None => stop(address.clone(), outcome(&address, old, fallback(after, &address))),
+            }
         }
     }
     // A new address that does not receive takes mail away from a catch-all.
-    for (address, _) in after.addresses.iter().filter(|(_, owner)| !after.accounts[**owner].receives()) {
-        if before.owner(address).is_none() && fallback(before, address).is_some() {
-            stop(address.clone(), Outcome::Refused);
+    let closed = after.addresses.iter().filter(|(_, owner)| !after.accounts[**owner].receives());
+    for address in closed.flat_map(|(address, _)| after.spellings(address)) {
+        if before.owner(&address).is_none() && fallback(before, &address).is_some() {
+            stop(address, Outcome::Refused);
         }
     }
     for (name, (primary, _)) in &before.domains {
@@ -100,6 +111,7 @@ pub(crate) fn report(comparison: &Comparison<'_>, simulation: &Simulation, plan:
         if let Some(id) = resource.filter(is_pruned).filter(|id| Some(*id) == account.resource.as_ref()) {
             let message = format!("is removed, but {name} stays in service for as long as it has addresses");
             plan.findings.push(Finding::warning(cause::STILL_SERVED, message).about(id));
+            plan.changes.push(Change::new(Action::Remove, DOMAIN, &id.path()));
         }
     }
 }

@@ -137,6 +137,7 @@ fn verb(action: Action) -> &'static str {
     match action {
         Action::Purge => "purge",
         Action::Remove => "remove",
+        Action::Orphan => "orphan",
         Action::Suspend => "suspend",
         Action::Rename => "rename",
         Action::Resume => "resume",
@@ -177,6 +178,9 @@ fn change(change: &Change) -> String {
 fn stopped(StoppedAddress { address, outcome }: &StoppedAddress) -> String {
     match outcome {
         Outcome::Refused => format!("{address}: refused at once"),
+        Outcome::RefusedOrDeferred => {
+            format!("{address}: refused, or first deferred if the MailCluster sets removals.deferFor")
+        }
         Outcome::Deferred { seconds } => {
             format!("{address}: deferred for {}, then refused", duration(*seconds))
         }

@@ -30,9 +30,9 @@ impl Plan {
         self.findings.iter().filter(|finding| finding.severity == Severity::Error).count()
     }
 
-    /// Whether anything is removed or purged, or an address stops receiving.
+    /// Whether anything is or may be removed or purged, or an address stops receiving.
     pub fn has_removals(&self) -> bool {
-        self.changes.iter().any(|change| change.action <= Action::Remove)
+        self.changes.iter().any(|change| change.action <= Action::Orphan)
             || !self.stopped_addresses.is_empty()
     }
 }
@@ -61,6 +61,11 @@ pub(crate) mod cause {
     pub(crate) const IRREVERSIBLE: &str = "Irreversible";
     pub(crate) const MASS_REMOVAL: &str = "MassRemoval";
     pub(crate) const STILL_SERVED: &str = "StillServed";
+    pub(crate) const UNPROTECTED: &str = "Unprotected";
+    pub(crate) const TAKEOVER: &str = "Takeover";
+    pub(crate) const NEW_HOLDER: &str = "NewHolder";
+    pub(crate) const STARTS_EMPTY: &str = "StartsEmpty";
+    pub(crate) const STORAGE_CLASS: &str = "StorageClassChange";
 }
 
 /// A mistake, or something that may be one.
@@ -119,6 +124,8 @@ impl Finding {
 pub(crate) enum Action {
     Purge,
     Remove,
+    /// It leaves the files, and stays only if the tool is one for which it disables pruning.
+    Orphan,
     Suspend,
     Rename,
     Resume,
@@ -136,7 +143,7 @@ pub(crate) struct Change {
     /// An address, a domain, or `namespace/name`.
     pub(crate) name: String,
     pub(crate) previous_name: Option<String>,
-    /// The fields of the spec that an update changes.
+    /// The fields of the spec, the annotations or the keys of a Secret that an update changes.
     pub(crate) fields: Vec<String>,
     /// The stored mail, if it is known.
     pub(crate) messages: Option<u64>,
@@ -168,6 +175,8 @@ pub(crate) struct StoppedAddress {
 #[serde(tag = "outcome", rename_all = "camelCase")]
 pub(crate) enum Outcome {
     Refused,
+    /// It depends on `deferFor` in a MailCluster that the plan does not see.
+    RefusedOrDeferred,
     Deferred {
         seconds: u64,
     },

@@ -52,11 +52,12 @@ impl Id {
     }
 
     pub(crate) fn of(object: &Value) -> Self {
-        Self::new(
-            text(&object["kind"]),
-            text(&object["metadata"]["namespace"]),
-            text(&object["metadata"]["name"]),
-        )
+        // An unquoted number is invalid, but its finding must name the object.
+        let written = |field: &str| match &object["metadata"][field] {
+            value @ (Value::Number(_) | Value::Bool(_)) => value.to_string(),
+            value => text(value).to_owned(),
+        };
+        Self::new(text(&object["kind"]), &written("namespace"), &written("name"))
     }
 
     pub(crate) fn of_resource<K: kube::Resource<DynamicType = ()>>(resource: &K) -> Self {
@@ -72,7 +73,11 @@ impl Id {
 
 impl fmt::Display for Id {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind, self.path())
+        match self.kind.as_str() {
+            // One that is only assumed to exist.
+            CLUSTER if self.name.is_empty() => write!(f, "{CLUSTER} of namespace {}", self.namespace),
+            kind => write!(f, "{kind} {}", self.path()),
+        }
     }
 }
 
@@ -150,6 +155,10 @@ impl Resource {
             Typed::Policy(policy) => json!(policy.spec),
             Typed::Desk(_) | Typed::Other => self.value["spec"].clone(),
         }
+    }
+
+    pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
+        self.value["metadata"]["annotations"][key].as_str()
     }
 
     /// Places a finding at one of its fields.

@@ -1,11 +1,15 @@
 //! Plans from files, as a user sees them. `tests/e2e/test_plan.py` compares plans with what a cluster then does.
 
+mod input;
+mod warnings;
+
 use std::fs;
 
 use serde_json::{Value, json};
 
 use crate::{Files, Live, Plan, live::LiveObject, plan};
 
+const CLUSTER: &str = "MailCluster m ";
 const DOMAIN: &str = "MailDomain x domain: x.org";
 
 /// One object for each `KIND NAME SPEC`, on lines 1, 3, 5 and so on. NAME may continue with other metadata.
@@ -77,7 +81,7 @@ async fn what_only_the_operator_finds_is_named_with_its_line_and_the_nearest_nam
         ("MailingList b address: alice@x.org", &["Error Conflict a.yaml:5"]),
         ("Mailbox b address: b@x.org,\n aliases: [alice@x.org]", &["Error Conflict a.yaml:6"]),
         ("Mailbox b address: b@x.org, aliases: [b2@y.net]", &["Error Refused a.yaml:5"]),
-        ("MailDomain y domain: x.org", &["Error Conflict a.yaml:5"]),
+        ("MailDomain x2 domain: x.org", &["Error Conflict a.yaml:5"]),
         ("Mailbox b \n address: b@x.ogr", &["Error DomainNotFound a.yaml:6 x.org"]),
         (
             "Mailbox b address: b@x.org, forwarding: {to: [alcie@x.org]}",
@@ -259,6 +263,7 @@ async fn a_comparison_says_who_is_created_renamed_suspended_and_changed() {
         "create Mailbox d@x.org",
         "update Mailbox ann@x.org (previousAddresses)",
         "update Mailbox b@x.org (quota)",
+        "update Mailbox c@x.org (metadata.name)",
     ];
     assert_eq!(section(&plan, "Changes"), expected);
     assert!(plan.findings.is_empty() && !plan.has_removals() && plan.access.is_empty(), "{}", plan.text());
@@ -356,8 +361,8 @@ async fn a_removal_says_what_becomes_of_the_stored_mail_and_of_new_mail() {
         ("legalHold: true", "remove Mailbox a@x.org"),
     ] {
         let plan = compare(
-            &[DOMAIN, &format!("Mailbox a address: a@x.org, aliases: [info@x.org], {spec}")],
-            &[DOMAIN],
+            &[CLUSTER, DOMAIN, &format!("Mailbox a address: a@x.org, aliases: [info@x.org], {spec}")],
+            &[CLUSTER, DOMAIN],
         )
         .await;
         assert_eq!(section(&plan, "Changes"), [change]);
@@ -368,7 +373,8 @@ async fn a_removal_says_what_becomes_of_the_stored_mail_and_of_new_mail() {
     let plan = compare(&[rest[0], rest[1], "Mailbox a address: a@x.org"], &rest).await;
     assert_eq!(section(&plan, "Addresses"), ["a@x.org: goes to the catch-all b@x.org"]);
     let plan = compare(&[DOMAIN, rest[1]], &rest[1..]).await;
-    assert_eq!((findings(&plan), plan.has_removals()), (vec!["Warning StillServed".to_owned()], false));
+    assert_eq!((findings(&plan), plan.has_removals()), (vec!["Warning StillServed".to_owned()], true));
+    assert_eq!(section(&plan, "Changes"), ["remove MailDomain default/x"]);
 }
 
 #[tokio::test]

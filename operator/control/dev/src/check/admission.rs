@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use jiff::Timestamp;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray,
+    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use quorumail_crds::{BackupPolicy, MailBackup, MailRestore, extension::definition};
 use serde_json::Value;
@@ -41,6 +41,20 @@ fn definition_of(kind: &str) -> Option<&'static CustomResourceDefinition> {
 /// Whether Quorumail defines this kind.
 pub fn is_known_kind(kind: &str) -> bool {
     definition_of(kind).is_some()
+}
+
+/// The schema of a field of a known kind, such as `spec.members[2].role`.
+pub fn field_schema(kind: &str, field: &str) -> Option<&'static JSONSchemaProps> {
+    let mut schema = root_schema(definition_of(kind)?)?;
+    for step in field.split(['.', '[']) {
+        schema = match (&schema.items, &schema.additional_properties) {
+            (Some(JSONSchemaPropsOrArray::Schema(item)), _) => item,
+            // The rest is a key of a map, which may contain dots.
+            (_, Some(JSONSchemaPropsOrBool::Schema(value))) => return Some(value),
+            _ => schema.properties.as_ref()?.get(step)?,
+        };
+    }
+    Some(schema)
 }
 
 /// Turns an object of a known kind into what the API server would store, and returns the reasons to refuse it. `old` is

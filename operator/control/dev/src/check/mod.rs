@@ -31,7 +31,7 @@ use quorumail_desk::{
 };
 use serde_json::Value;
 
-pub use self::admission::{admit, is_known_kind, secret};
+pub use self::admission::{admit, field_schema, is_known_kind, secret};
 pub(crate) use self::rules::problems;
 
 // Generating a definition takes longer than checking an object against it.
