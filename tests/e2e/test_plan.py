@@ -6,8 +6,10 @@ import itertools
 import json
 import os
 import random
+import re
 import smtplib
 import subprocess
+import textwrap
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -55,6 +57,39 @@ def test_the_exit_status_tells_ci_what_to_do(tmp_path):
     ]:
         done = run_plan(*arguments, stdin=stdin)
         assert done.returncode == status, (arguments, done.stdout, done.stderr)
+
+
+@pytest.mark.parametrize(("before", "after", "status", "output"), [
+    (None, ["ann", "bob"], 0, "0 errors"),
+    ("mail", ["ann"], 1, "1 to remove"),
+    ("post", ["ann", "bob"], 0, "no changes"),
+    ("post", ["ann"], 1, "1 to remove"),
+])
+def test_the_workflow_of_the_guide_handles_a_new_and_a_renamed_folder(tmp_path, before, after, status, output):
+    guide = (ROOT / "docs/how-to/gitops.md").read_text()
+    script = textwrap.dedent(re.search(r"name: Plan\n.*?run: \|\n(.*?)\n +- name:", guide, re.DOTALL)[1])
+    (tmp_path / "quorumail").symlink_to(BIN / "quorumail")
+    repository = tmp_path / "repository"
+    repository.mkdir()
+
+    def shell(commands):
+        env = os.environ | {"FOLDER": "mail", "STRICT": "--fail-on-removal", "RUNNER_TEMP": str(tmp_path)}
+        return subprocess.run(["bash", "-ec", commands], cwd=repository, env=env, capture_output=True, check=False)
+
+    for folder, names in [(before, ["ann", "bob"]), ("mail", after)]:
+        assert shell("git init -q; rm -rf mail post").returncode == 0
+        if folder:
+            (repository / folder).mkdir()
+            (repository / folder / "kustomization.yaml").write_text("resources: [all.yaml]\n")
+            (repository / folder / "all.yaml").write_text(stream([DOMAIN, *map(mailbox, names)]))
+        commit = "git add -A; git -c user.name=t -c user.email=t@example.org commit -q --allow-empty -m change"
+        assert shell(commit).returncode == 0
+
+    # Without Kubernetes there is no kubectl, and this kustomization only lists one file.
+    done = shell('kubectl() { cat "$2/all.yaml"; }\n' + script)
+
+    assert done.returncode == status, done.stderr
+    assert output in (repository / "plan.md").read_text()
 
 
 class Organisation:
@@ -207,7 +242,7 @@ def check_addresses(result, before, after):
         address = address.replace("*", "unknown")
         assert after.replies[address] == reply[outcome], address
     for address in (address for address, code in before.replies.items() if code == 2 and after.replies[address] != 2):
-        assert {address, address.replace(".net", ".org"), f"*@{address.split('@')[1]}"} & stopped.keys(), address
+        assert {address, f"*@{address.split('@')[1]}"} & stopped.keys(), address
 
 
 def check_logins(dev, result, logins):
