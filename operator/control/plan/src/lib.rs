@@ -85,7 +85,7 @@ pub async fn plan(mut files: Files, mut base: Option<Files>, live: Option<Live>)
 
     let is_incomplete = files.is_incomplete;
     let (desired, refused) = admission::apply(files, &existing, &old_conditions, &mut plan);
-    secrets.report(&base_secrets, &desired, &mut plan);
+    secrets.report((!is_incomplete).then_some(&base_secrets), &desired, &mut plan);
     let unusable = secrets.unusable(&desired);
     let clusters = Clusters::new(&desired, &existing);
     let mut members = clusters.members(&desired, &old_clusters, &refused, &mut plan);

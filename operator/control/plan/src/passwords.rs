@@ -136,15 +136,19 @@ impl Secrets {
         }
     }
 
-    /// Reports invalid Secrets, and those that the Mailboxes need and the files lack.
-    pub(crate) fn report(&mut self, base: &Self, desired: &Resources, plan: &mut Plan) {
+    /// Reports invalid Secrets, and those that the Mailboxes need and the files lack. There is no `base` if a
+    /// missing Secret may be in a file that cannot be read.
+    pub(crate) fn report(&mut self, base: Option<&Self>, desired: &Resources, plan: &mut Plan) {
         let is_valid = self.findings.is_empty();
         plan.findings.append(&mut self.findings);
         let mut unseen = BTreeSet::new();
         for (mailbox, secret, _) in
             references(desired).filter(|(_, secret, _)| !self.keys.contains_key(secret))
         {
-            if is_valid && base.keys.contains_key(&secret) && !unseen.contains(&secret) {
+            if is_valid
+                && base.is_some_and(|base| base.keys.contains_key(&secret))
+                && !unseen.contains(&secret)
+            {
                 let message =
                     format!("its {secret} has left the files; make sure that something else creates it");
                 let finding = Finding::warning(reason::SECRET_NOT_FOUND, message);

@@ -114,8 +114,9 @@ fn fate(id: &Id, object: &Value, applier: &Applier, plan: &mut Plan) -> Fate {
         _ => {
             let loss = if id.kind == NAMESPACE { " with all its volumes and their mail" } else { "" };
             let message = format!(
-                "has left the files. Only {keepers} would keep it, which this plan assumes; {} would delete it{loss}",
-                names(false).join(" or ")
+                "has left the files. Only {keepers} would keep it, which this plan assumes; any other tool ({}) would \
+                 delete it{loss}",
+                names(false).join(", ")
             );
             (Fate::Orphaned, message)
         }

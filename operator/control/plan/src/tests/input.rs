@@ -100,6 +100,7 @@ async fn a_generated_secret_is_checked_and_compared_without_printing_a_value() {
         let base = generated("envs: [a]", true, "a=hunter2");
         let plan = plan(generated(source, keeps_name, content), Some(base), None).await;
         assert!(plan.errors() == errors && plan.text().contains(expected), "{expected}: {}", plan.text());
+        assert_eq!(plan.text().contains("has left the files"), source == "behavior: merge");
         assert!(!format!("{}{}", plan.text(), json!(plan)).contains("hunter"));
     }
 }

@@ -82,7 +82,7 @@ async fn without_a_known_tool_the_plan_says_which_would_keep_an_object() {
     let plan = compare(&[namespace, CLUSTER], &[CLUSTER]).await;
     assert_eq!(section(&plan, "Changes"), ["orphan Namespace default"]);
     let [warning] = &section(&plan, "Warnings")[..] else { panic!("{}", plan.text()) };
-    assert!(warning.contains("Only Helm would keep it") && warning.contains("Flux or Argo CD"), "{warning}");
+    assert!(warning.contains("Only Helm would keep it") && warning.contains("Flux, Argo CD"), "{warning}");
     assert!(warning.ends_with("with all its volumes and their mail") && plan.has_removals());
 }
 
