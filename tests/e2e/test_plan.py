@@ -277,7 +277,7 @@ def confirm_removals(dev, result):
 
 def follow_plans(directory, seed, steps):
     """Applies random changes to real mailnodes, and compares what SMTP, IMAP and the store show with each plan."""
-    organisation, applied = Organisation(seed), 0
+    organisation, applied, has_recent_removal = Organisation(seed), 0, False
     with Dev(directory, {"all.yaml": stream(organisation.objects(0))}) as dev:
         for count, address in enumerate(mailboxes(dev)):
             with mail.login(dev.node(0)["imaps"], address, PASSWORD) as client:
@@ -289,9 +289,13 @@ def follow_plans(directory, seed, steps):
             organisation.change()
             text = stream(organisation.objects(step))
             result = plan("--dev", dev.directory / "data", "-f", "-", stdin=text)
-            if errors(result):
+            removed = [one for one in result["changes"] if one["action"] in ("remove", "purge")]
+            if errors(result) or (removed and has_recent_removal):
                 organisation.domain, organisation.mailboxes, organisation.lists = valid
                 continue
+            # Without deferFor a single removal cannot be confirmed. It would make the next one a mass removal, which a
+            # plan cannot see.
+            has_recent_removal |= not organisation.cluster and any(not one["needsConfirmation"] for one in removed)
             before = Observation(dev, organisation.addresses())
             apply(dev, text)
             try:
