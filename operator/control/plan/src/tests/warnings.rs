@@ -78,7 +78,8 @@ async fn only_the_annotation_of_the_managing_tool_prevents_pruning() {
 
 #[tokio::test]
 async fn without_a_known_tool_the_plan_says_which_would_keep_an_object() {
-    let namespace = "{apiVersion: v1, kind: Namespace, metadata: {name: default, annotations: {helm.sh/resource-policy: keep}}}";
+    let namespace = "{apiVersion: v1, kind: Namespace, \
+                     metadata: {name: default, annotations: {helm.sh/resource-policy: keep}}}";
     let plan = compare(&[namespace, CLUSTER], &[CLUSTER]).await;
     assert_eq!(section(&plan, "Changes"), ["orphan Namespace default"]);
     let [warning] = &section(&plan, "Warnings")[..] else { panic!("{}", plan.text()) };
