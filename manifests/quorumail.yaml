@@ -6657,7 +6657,7 @@ spec:
             lower-case letters, digits and hyphens, starting with a letter'
           rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([a-z0-9-]*[a-z0-9])?$')
         - fieldPath: .spec.storage.storageClassName
-          message: 'storageClassName cannot be changed before the operator has written
+          message: 'storageClassName cannot be changed before the operator has set
             status.storage: try again'
           rule: (has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName)
             && (!has(self.spec.storage.storageClassName) || self.spec.storage.storageClassName

@@ -34,7 +34,7 @@ pub(super) fn rules() -> Vec<Rule> {
     vec![
         Rule::new(format!("({class}) || ({has_status})"))
             .field_path(".spec.storage.storageClassName")
-            .message("storageClassName cannot be changed before the operator has written status.storage: try again"),
+            .message("storageClassName cannot be changed before the operator has set status.storage: try again"),
         // A change that was accepted for more nodes can still be reverted.
         Rule::new(format!(
             "({class}) || !({has_status}) || !oldSelf.status.storage.inUse || self.spec.nodes > 1 \

@@ -163,7 +163,9 @@ pub(super) async fn list(target: &Target, format: Format, args: &DeletedArgs) ->
             ));
         }
         let mailboxes = unpurged(&client).await?;
-        return output::print(format, &mailboxes, |mailboxes| mailboxes_table(mailboxes, now));
+        let removed = client.removals("", 10_000).await?.unwrap_or_default().names.into_iter();
+        let held: Vec<String> = removed.filter(|one| one.is_unconfirmed).map(|one| one.name).collect();
+        return output::print(format, &mailboxes, |mailboxes| mailboxes_table(mailboxes, &held, now));
     };
     let mut found = VecDeque::new();
     let kept = each(&client, address, true, |message| {
@@ -378,12 +380,16 @@ fn table(found: &[Deleted], kept: DeletedUsage, now: Timestamp) -> String {
     )
 }
 
-fn mailboxes_table(mailboxes: &[DeletedMailbox], now: Timestamp) -> String {
+/// `held` are the addresses of an unconfirmed mass removal, in order.
+fn mailboxes_table(mailboxes: &[DeletedMailbox], held: &[String], now: Timestamp) -> String {
     if mailboxes.is_empty() {
         return "no recoverable mailboxes or mailing lists\n".to_owned();
     }
     let rows = mailboxes.iter().map(|mailbox| {
         let left = mailbox.purge_at.map(|at| output::span(at.duration_since(now).as_secs().max(0)));
+        let is_held = held.binary_search(&mailbox.address.to_lowercase()).is_ok();
+        let left =
+            left.map(|left| if is_held { "by its policy, after `removal confirm`".to_owned() } else { left });
         let left = left.unwrap_or_else(|| "never (legal hold)".to_owned());
         [mailbox.kind.to_owned(), mailbox.address.clone(), mailbox.partition.to_string(), left]
     });
@@ -474,6 +480,10 @@ mod tests {
         let purge_at = Timestamp::from_second(13_600).ok();
         let mailbox =
             DeletedMailbox { kind: "Mailbox", address: "a@x.org".to_owned(), partition: 3, purge_at };
-        assert!(mailboxes_table(&[mailbox], now).contains("60m"));
+        let mailboxes = [mailbox];
+        assert!(mailboxes_table(&mailboxes, &[], now).contains("60m"));
+        assert!(
+            mailboxes_table(&mailboxes, &["a@x.org".to_owned()], now).contains("after `removal confirm`")
+        );
     }
 }

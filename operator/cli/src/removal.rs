@@ -27,6 +27,7 @@ pub(super) enum RemovalCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(override_usage = "quorumail removal confirm <--accounts NUMBER [--tenant NAMESPACE] | NAME...>")]
 pub(super) struct ConfirmArgs {
     /// Removed addresses or domains. Their mail is refused from now on.
     #[arg(required_unless_present = "accounts", conflicts_with_all = ["accounts", "tenant"], num_args = 1..=1000)]
@@ -96,7 +97,11 @@ pub(super) async fn run(target: &Target, format: Format, command: &RemovalComman
         RemovalCommand::Confirm(ConfirmArgs { names, .. }) => {
             let names: Vec<String> = names.iter().map(|name| name.to_lowercase()).collect();
             client.dismiss_removals(names.clone()).await?;
-            let text = format!("mail for {} is no longer deferred\n", names.join(", "));
+            let text = format!(
+                "the removal of {} is confirmed: mail is no longer deferred, and `deletionPolicy: Delete` or an ended \
+                 `gracePeriod` now purges what is stored\n",
+                names.join(", ")
+            );
             output::print(format, &json!({"names": names}), |_| text.clone())
         }
     }

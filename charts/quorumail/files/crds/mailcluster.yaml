@@ -4185,7 +4185,7 @@ spec:
         - message: 'the name of a MailCluster is used in Service names: at most 40 lower-case letters, digits and hyphens, starting with a letter'
           rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([a-z0-9-]*[a-z0-9])?$')
         - fieldPath: .spec.storage.storageClassName
-          message: 'storageClassName cannot be changed before the operator has written status.storage: try again'
+          message: 'storageClassName cannot be changed before the operator has set status.storage: try again'
           rule: (has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName) || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName)) || (has(oldSelf.status) && has(oldSelf.status.storage))
         - fieldPath: .spec.storage.storageClassName
           message: 'storageClassName cannot be changed once a volume is bound to a single node, which has no replica to refill it from: set nodes to 3 with the new class, and back to 1 once the volumes are replaced'

@@ -14,7 +14,7 @@ use quorumail_proto::{
     },
     message,
 };
-use quorumail_store::{Operation, REMOVALS_LEVEL, Removal, RemovalStep, RemovedKind, Timestamp};
+use quorumail_store::{Operation, REMOVALS_LEVEL, Removal, RemovalStep, RemovedKind, Resolution, Timestamp};
 use tonic::{Request, Response, Status};
 
 use crate::{TIMEOUT, failed, unreadable};
@@ -63,7 +63,16 @@ impl Removals for RemovalService {
         request: Request<GetRemovalsRequest>,
     ) -> Result<Response<RemovalReport>, Status> {
         self.catch_up().await?;
-        Ok(Response::new(report(&self.groups.directory().removals(), request.get_ref(), groups::now())))
+        let directory = self.groups.directory();
+        let is_caught = |name: &str| {
+            name.parse().is_ok_and(|address| {
+                matches!(directory.resolve(&address), Resolution::Mailbox(..) | Resolution::List(..))
+            })
+        };
+        let mut report = report(&directory.removals(), request.get_ref(), groups::now());
+        // A catch-all gets the mail for a single removed address, so nothing is deferred.
+        report.names.retain(|one| one.is_unconfirmed || !is_caught(&one.name));
+        Ok(Response::new(report))
     }
 
     async fn announce_removals(&self, request: Request<AnnounceRemovalsRequest>) -> Changed {

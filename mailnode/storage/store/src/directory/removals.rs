@@ -107,9 +107,12 @@ impl Removal {
         self.data != Data::Announced
     }
 
-    /// Whether it counts toward a mass removal at this time.
+    /// Whether it counts toward a mass removal at this time. One whose name another account has taken does not, because
+    /// no revert of that mass removal would end it.
     pub fn is_recent(&self, now: Timestamp) -> bool {
-        now < self.at.plus_millis(HOUR_MILLIS) && !matches!(self.confirmation, Confirmation::Given(_))
+        now < self.at.plus_millis(HOUR_MILLIS)
+            && self.taken_at.is_none()
+            && !matches!(self.confirmation, Confirmation::Given(_))
     }
 
     /// Whether [`RemovalStep::Expire`] would change it.
@@ -294,7 +297,11 @@ pub(super) fn deleted(
     (purge_at, at): (Timestamp, Timestamp),
 ) -> Result<(), Stop> {
     let Some(removal) = read::<Removal>(txn, &key(&address.key(), account))? else { return Ok(()) };
-    update(txn, Removal { data: Data::Kept { requested: purge_at, purge_at }, ..removal }, at)
+    // With a deferral, an account that returns before its purge may begin keeps its mail. Without one, an address that
+    // is deleted and created again must start empty, as it always has.
+    let requested =
+        if removal.at < removal.defer_until { purge_at.max(removal.purge_after) } else { purge_at };
+    update(txn, Removal { data: Data::Kept { requested, purge_at }, ..removal }, at)
 }
 
 /// Follows a command that gives a name to an account, or with 0 to a domain.

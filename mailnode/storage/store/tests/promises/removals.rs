@@ -185,6 +185,35 @@ fn a_mailbox_whose_purge_has_begun_is_never_revived() {
 }
 
 #[test]
+fn a_deferred_account_that_returns_before_its_purge_may_begin_keeps_its_mail() {
+    for (defer, is_revived) in [(DAY, true), (0, false)] {
+        let mut office = Office::new();
+        let (defer_until, purge_after) = (Timestamp(office.now + defer), Timestamp(office.now + HOUR));
+        let (namespace, names) = (String::new(), vec!["bob@b.org".to_owned()]);
+        office
+            .step(RemovalStep::Announce { namespace, names, defer_until, purge_after, is_mass: false })
+            .unwrap();
+        let bob =
+            id(office
+                .run(Op::DeleteMailbox { address: address("bob@b.org"), purge_at: Timestamp(office.now) }));
+
+        assert_eq!(id(office.run(mailbox("bob@b.org", &[]))) == bob, is_revived);
+    }
+}
+
+#[test]
+fn an_address_that_was_created_again_is_no_part_of_a_later_mass_removal() {
+    let mut office = Office::new();
+    let ann = office.remove("ann@a.org", DAY, false);
+    assert_ne!(id(office.run(mailbox("ann@a.org", &[]))), ann);
+
+    office.remove("bob@b.org", DAY, true);
+    office.run(mailbox("bob@b.org", &[])).unwrap();
+
+    assert_eq!(office.directory().removals_where(|one| one.is_unconfirmed() && one.is_deleted_account()), []);
+}
+
+#[test]
 fn a_new_holder_gets_new_mail_and_none_that_waited() {
     for new_holder in [mailbox("bob@b.org", &[]), put_list(record("bob@b.org", &[]))] {
         let mut office = Office::new();

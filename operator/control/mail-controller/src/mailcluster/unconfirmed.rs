@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Namespaces that the message names.
 const MAX_NAMED: usize = 3;
 
-/// Adds the condition unless all is well. It stays as it was while the mailnodes do not answer.
+/// Adds the condition unless all is well. It stays as it was while the mailnodes are unreachable.
 pub(super) async fn report(
     status: &mut MailClusterStatus,
     cluster: &Extended<MailCluster>,

@@ -10,15 +10,22 @@ use super::{Problem, Severity};
 use crate::Scope;
 
 /// A leader may have lost its quorum, and must not hold up the other findings.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One problem for each namespace in `scope` that has one. None without a quorum, which is a problem of its own.
 pub async fn problems(admin: &AdminClient, status: &ClusterStatus, scope: &Scope) -> Vec<Problem> {
     if !status.groups.iter().any(|one| one.group == 0 && one.leader.is_some()) {
         return Vec::new();
     }
-    let report = tokio::time::timeout(TIMEOUT, admin.removals("", 0)).await;
-    let mut namespaces = report.ok().and_then(Result::ok).flatten().unwrap_or_default().namespaces;
+    let Ok(Ok(report)) = tokio::time::timeout(TIMEOUT, admin.removals("", 0)).await else {
+        let text = "it is unknown whether a mass removal waits for a confirmation, because the directory did not answer";
+        return vec![Problem {
+            severity: Severity::Warning,
+            text: text.to_owned(),
+            runbook: Some("MassRemoval"),
+        }];
+    };
+    let mut namespaces = report.unwrap_or_default().namespaces;
     if let Scope::Tenant(tenant) = scope {
         namespaces.retain(|one| one.namespace == *tenant);
     }
