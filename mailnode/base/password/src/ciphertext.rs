@@ -17,16 +17,29 @@ const MAX_REMEMBERED: usize = 4096;
 /// A larger value is not remembered. The JSON key of a Google service account has 2.4 KB.
 const MAX_REMEMBERED_BYTES: usize = 16 << 10;
 /// The words that distinguish the placeholder `<db-password>` from a password in angle brackets.
-const PLACEHOLDER_WORDS: [&str; 9] =
-    ["password", "passwd", "pass", "pwd", "secret", "token", "key", "credential", "hash"];
+const PLACEHOLDER_WORDS: [&str; 12] = [
+    "password",
+    "passphrase",
+    "passcode",
+    "passwd",
+    "pass",
+    "pwd",
+    "pw",
+    "secret",
+    "token",
+    "key",
+    "credential",
+    "hash",
+];
 
 /// The name of a format, and its test.
 type Format = (&'static str, fn(&str) -> bool);
 
-const FORMATS: [Format; 11] = [
+const FORMATS: [Format; 13] = [
     // One value, or a whole encrypted file.
     ("SOPS ciphertext", |text| text.contains("ENC[AES256_GCM,")),
     ("Ansible Vault ciphertext", |text| text.contains("$ANSIBLE_VAULT;")),
+    ("hiera-eyaml ciphertext", |text| text.starts_with("ENC[PKCS7,") || text.starts_with("ENC[GPG,")),
     ("age ciphertext", |text| {
         text.starts_with("age-encryption.org/v1\n") || text.starts_with("-----BEGIN AGE ENCRYPTED FILE-----")
     }),
@@ -42,12 +55,11 @@ const FORMATS: [Format; 11] = [
     ("a reference of 1Password", |text| {
         text.strip_prefix("op://").is_some_and(|path| path.split('/').count() >= 3)
     }),
-    // Of Flux and envsubst.
-    ("a variable that was not substituted", |text| {
-        let is_capital = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
-        enclosed(text, "${", "}").is_some_and(|name| {
-            is_name(name) && (name.chars().all(is_capital) && name.contains('_') || names_secret(name))
-        })
+    ("a variable that was not substituted", is_variable),
+    // Of Helm, Ansible and `op inject`. Go's templates print `<no value>` for a missing key.
+    ("a template that was not filled in", |text| {
+        let is_expression = |inner: &str| inner.starts_with([' ', '.', '-']) || names_secret(inner);
+        text == "<no value>" || enclosed(text, "{{", "}}").is_some_and(is_expression)
     }),
 ];
 
@@ -76,7 +88,8 @@ fn enclosed<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
 }
 
 fn is_name(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
 /// Whether a name in any of the usual spellings, such as `secretAccessKey`, has one of the [`PLACEHOLDER_WORDS`].
@@ -89,6 +102,21 @@ fn names_secret(name: &str) -> bool {
         spaced.push(c);
     }
     spaced.split(' ').any(is_word)
+}
+
+/// `${NAME}` of Flux and envsubst, also with a default, `$(NAME)` of Kustomize, or `$NAME`.
+fn is_variable(text: &str) -> bool {
+    let is_constant = |name: &str| {
+        name.contains('_') && name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_')
+    };
+    match enclosed(text, "${", "}")
+        .or_else(|| enclosed(text, "$(", ")"))
+        .and_then(|inner| inner.split([':', '=']).next())
+    {
+        Some(name) => is_name(name) && (is_constant(name) || names_secret(name)),
+        // Many passwords begin with a dollar sign.
+        None => text.strip_prefix('$').is_some_and(|name| is_constant(name) && names_secret(name)),
+    }
 }
 
 /// `vault:v1:BASE64`, with at least a nonce and a tag.

@@ -30,6 +30,13 @@ fn each_format_is_named_also_in_base64() {
         ("op://mail/alice/password", "1Password"),
         ("${S3_ID}", "variable"),
         ("${alice_password}", "variable"),
+        ("${ALICE_PASSWORD:=changeme}", "variable"),
+        ("$(ALICE_PASSWORD)", "variable"),
+        ("$ALICE_PASSWORD", "variable"),
+        ("<passcode>", "argocd"),
+        ("{{ vault_alice }}", "template"),
+        ("<no value>", "template"),
+        ("ENC[PKCS7,MIIB]", "eyaml"),
     ] {
         for form in [value.to_owned(), STANDARD.encode(value) + "\n"] {
             let message = Ciphertext::recognize(form.as_bytes()).map(|found| found.to_string());
@@ -42,7 +49,8 @@ fn each_format_is_named_also_in_base64() {
 fn a_password_that_only_resembles_a_format_is_accepted() {
     let passwords = "ENC[hello] ENC(abc) vault:hunter2 vault:101#Dweller vault:v1:abcd myvault:a/b#c <3you> <monkey> \
         <Tr0ub4dor&3> <compass> x<password> {PLAIN}<password> <path:home> ref+erence op://x ${X9} ${h4x0r} pa${WORD_1} \
-        $ANSIBLE $argon2id$v=19$m=8,t=1,p=1$c2FsdA$aGFzaA cGFzc3dvcmQ= https://chat.example/hooks/a#b ${} <> päßwörd";
+        $ANSIBLE $argon2id$v=19$m=8,t=1,p=1$c2FsdA$aGFzaA cGFzc3dvcmQ= https://chat.example/hooks/a#b ${} <> päßwörd \
+        <3my-key-lime-pie> $ecret_pass $TOP_DOG {{curly}}";
     for password in passwords.split(' ').chain([""]) {
         assert_eq!(Ciphertext::recognize(password.as_bytes()), None, "{password}");
     }
