@@ -6,6 +6,7 @@ bench: bench-packages ## Over an hour of benchmarks: mail beside Postfix and Dov
 	$(BENCH) $(PYTHON) tests/bench/throughput.py
 	$(BENCH) $(PYTHON) tests/bench/bench.py
 	$(BENCH) $(PYTHON) tests/bench/imap.py
+	$(BENCH) $(PYTHON) tests/bench/search.py --messages 10000
 	$(BENCH) $(PYTHON) tests/bench/workday.py --partitions 16 256
 	$(BENCH) $(PYTHON) tests/bench/aged.py --messages 30000 300000 --minutes 2
 	$(BENCH) $(PYTHON) tests/bench/zones.py
@@ -56,6 +57,7 @@ bench-all: bench ## Every figure of docs/benchmarks.md: more than five hours, 40
 	$(BENCH) $(PYTHON) tests/bench/workday.py --system-curves --cold-logins
 	$(BENCH) $(PYTHON) tests/bench/aged.py
 	$(BENCH) $(PYTHON) tests/bench/imap.py --alone --messages 10000 100000
+	$(BENCH) $(PYTHON) tests/bench/search.py
 	$(BENCH) $(PYTHON) tests/bench/idle.py
 	$(BENCH) $(PYTHON) tests/bench/sweep.py
 	$(BENCH) $(PYTHON) tests/bench/writes.py
@@ -69,4 +71,4 @@ bench-all: bench ## Every figure of docs/benchmarks.md: more than five hours, 40
 
 .PHONY: bench-packages
 bench-packages: packages
-	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd restic clamav-milter openssl linux-perf
+	@tests/packages.sh postfix dovecot-core dovecot-imapd dovecot-lmtpd dovecot-fts-xapian restic clamav-milter openssl linux-perf

@@ -36,6 +36,11 @@ impl quorumail_store::Digests for ImapDigests {
         DIGEST_VERSION
     }
 
+    /// Version 3 only reads more charsets, addresses and file names.
+    fn oldest_version(&self) -> u8 {
+        2
+    }
+
     fn thread_id(&self) -> Option<u8> {
         Some(Digest::ThreadId.number())
     }

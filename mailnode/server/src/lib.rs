@@ -4,6 +4,7 @@
 //! logic is in `quorumail-access`, `quorumail-pipeline` and `quorumail-lists`. The modules that moved to other crates
 //! after 0.1.0 are re-exported at their old paths.
 
+pub mod attachments;
 mod compat;
 pub mod data_dir;
 mod empty_volumes;

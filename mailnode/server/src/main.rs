@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use clap::Parser;
 use quorumail_config::Config;
 use quorumail_server::{
+    attachments,
     node::{self, Node},
     old_volume,
 };
@@ -48,6 +49,9 @@ struct Arguments {
 fn main() -> ExitCode {
     // A transparent huge page is resident as a whole, however little of it is in use. Old kernels refuse the call.
     let _ = quorumail_os::disable_huge_pages();
+    if let Some(code) = attachments::run_if_child() {
+        return code;
+    }
     let arguments = Arguments::parse();
     quorumail_logging::start("info,openraft=warn");
     // Fails only when it is installed already.

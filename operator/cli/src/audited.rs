@@ -29,6 +29,7 @@ const AUDITED: &[&str] = &[
     "quarantine.delete", "quarantine.digest", "quarantine.release", "quarantine.show",
     "queue.bounce", "queue.delete", "queue.hold", "queue.release", "queue.retry", "queue.show",
     "removal.confirm", "restore",
+    "search-index.rebuild", "search-index.stop",
     "standby.demote", "standby.rolled-back", "standby.salvage",
 ];
 /// Commands that need only a repository. They are recorded if the command line names a cluster, or uses a BackupPolicy.
@@ -184,7 +185,7 @@ mod tests {
         mailbox.reset mailbox.secure mailbox.shares mailbox.unused mailbox.usage partition.list partition.rebalance \
         init probe queue.list recall report search standby.promote standby.status migration.losses \
         backup.pin.list backup.predecessor mailbox.keep.list policy.test status support-bundle ticket trace verify volume \
-        mailbox.adopt mailbox.unmanaged plan removal.list \
+        mailbox.adopt mailbox.unmanaged plan removal.list search-index.status \
         collection.list directory.plan mailbox.from-csv migration.plan migration.report migration.run migration.status";
 
     fn names(command: &Command, prefix: &str, found: &mut Vec<String>) {

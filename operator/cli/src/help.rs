@@ -12,7 +12,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Monitor and troubleshoot",
         &["diagnose", "deliverability", "trace", "probe", "report", "check", "support-bundle"],
     ),
-    ("Maintain the cluster and its copies", &["node", "partition", "verify", "standby", "volume"]),
+    (
+        "Maintain the cluster and its copies",
+        &["node", "partition", "verify", "standby", "volume", "search-index"],
+    ),
     ("Filter and review mail", &["policy", "quarantine", "search", "recall"]),
     ("Move users and data", &["migration", "directory", "removal", "collection"]),
     ("Support desk", &["ticket", "incident", "approval", "audit"]),

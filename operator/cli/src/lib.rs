@@ -62,6 +62,7 @@ mod repository;
 mod restore;
 mod rolled_back;
 mod salvage;
+mod search_index;
 mod shares;
 mod skip;
 mod standby;
@@ -201,6 +202,9 @@ enum Command {
     /// List removed addresses whose mail is deferred, and confirm a mass removal.
     #[command(subcommand)]
     Removal(removal::RemovalCommand),
+    /// Rebuild the search index of mail in cold storage after an upgrade.
+    #[command(subcommand)]
+    SearchIndex(search_index::SearchIndexCommand),
     /// Follow a MailMigration, and cut mailboxes over.
     #[command(subcommand)]
     Migration(migrations::MigrationCommand),
@@ -375,6 +379,7 @@ impl Cli {
             Command::Collection(command) => Box::pin(collection::run(target, format, &command)).await,
             Command::List(command) => list::run(target, format, &command).await,
             Command::Domain(command) => domain::run(target, format, &command).await,
+            Command::SearchIndex(command) => search_index::run(target, format, &command).await,
             Command::Removal(command) => removal::run(target, format, &command).await,
             Command::Migration(command) => Box::pin(migrations::run(target, format, &command)).await,
             Command::Directory(command) => directory::run(target, format, &command).await,

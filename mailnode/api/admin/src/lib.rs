@@ -43,6 +43,7 @@ pub mod reports;
 pub mod retained;
 pub mod rules;
 pub mod salvage;
+pub mod search_index;
 pub mod sharing;
 pub mod sign_in;
 pub mod skips;

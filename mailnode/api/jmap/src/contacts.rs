@@ -8,7 +8,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use quorumail_access::mailbox::MailboxError;
 use quorumail_message::Address;
 use quorumail_store::{Octets, Uid};
-use quorumail_text::{fold, without_accents};
+use quorumail_text::{fold, search_form};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -173,7 +173,7 @@ pub(crate) fn matches(known: &str, text: &str) -> bool {
 
 /// Without case and accents.
 pub(crate) fn searchable(text: &str) -> String {
-    without_accents(&fold(text)).into_owned()
+    search_form(&fold(text)).into_owned()
 }
 
 #[cfg(test)]

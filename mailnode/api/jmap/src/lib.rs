@@ -36,7 +36,6 @@ mod settings;
 mod snooze;
 mod submission;
 mod vacation;
-mod wrappers;
 
 use std::sync::Arc;
 

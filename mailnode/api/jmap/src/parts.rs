@@ -6,7 +6,7 @@
 use std::{borrow::Cow, ops::Range};
 
 use quorumail_message::mime::{self, Content};
-use quorumail_text::{decode_charset, decode_header, decode_parameter, decode_transfer};
+use quorumail_text::{decode_content, decode_header, decode_parameter, decode_transfer, unwrap_message};
 use serde::{Deserialize, Serialize};
 
 /// The digest kind of a [`Structure`] in JSON.
@@ -82,7 +82,7 @@ pub fn extract(raw: &[u8], part_id: &str) -> Option<Vec<u8>> {
     let mut content = Cow::Borrowed(raw);
     for id in part_id.split('-') {
         if id == "0" {
-            content = Cow::Owned(crate::wrappers::unpack(&content)?);
+            content = Cow::Owned(unwrap_message(&content)?);
             continue;
         }
         let root = convert(&content, &mime::walk(&content), &mut 0, false);
@@ -148,15 +148,8 @@ impl Part {
     pub fn decode_text(&self, body: &[u8]) -> (String, bool) {
         let decoded = decode_transfer(&self.encoding, body);
         let octets = decoded.as_deref().unwrap_or(body);
-        let charset = self.charset.as_deref().unwrap_or("us-ascii").trim().to_ascii_lowercase();
-        let text = decode_charset(Some(&charset), octets);
-        let is_valid = match charset.as_str() {
-            "" | "us-ascii" | "ascii" | "utf-8" | "utf8" => str::from_utf8(octets).is_ok(),
-            other => {
-                mail_parser::decoders::charsets::map::charset_decoder(other.as_bytes()).is_some()
-                    && !text.contains(char::REPLACEMENT_CHARACTER)
-            }
-        };
+        let (text, is_valid) =
+            decode_content(self.charset.as_deref(), self.media_type == "text/html", octets);
         (text.replace("\r\n", "\n"), decoded.is_none() || !is_valid)
     }
 
@@ -334,9 +327,9 @@ mod tests {
     fn encoding_problems_are_reported() {
         for (encoding, charset, body, expected) in [
             ("8bit", "ISO-8859-1", &b"K\xf6ln"[..], ("Köln", false)),
-            ("8bit", "utf-8", b"K\xf6ln", ("K\u{fffd}ln", true)),
+            ("8bit", "utf-8", b"K\xf6ln", ("Köln", true)),
             ("8bit", "x-unknown", b"a", ("a", true)),
-            ("x-uuencode", "utf-8", b"a", ("a", true)),
+            ("x-binhex", "utf-8", b"a", ("a", true)),
         ] {
             let part = Part { encoding: encoding.into(), charset: Some(charset.into()), ..Part::default() };
             let (text, has_problem) = part.decode_text(body);

@@ -379,10 +379,31 @@ impl Words<'_> {
             }
             let Some(name) = self.token() else { continue };
             if self.eat(b'=') {
-                out.push((name, self.parameter_value()));
+                let names_file =
+                    [&b"name"[..], b"filename"].iter().any(|known| name.eq_ignore_ascii_case(known));
+                self.skip_blank();
+                let is_bare = names_file && self.peek() != Some(b'"');
+                out.push((name, if is_bare { self.bare_file_name() } else { self.parameter_value() }));
             }
         }
         out
+    }
+
+    /// Many programs leave a file name with spaces unquoted. It ends before a comment, or before a parameter that
+    /// lacks its semicolon.
+    fn bare_file_name(&mut self) -> Vec<u8> {
+        let rest = self.bytes.get(self.at..).unwrap_or_default();
+        let value = &rest[..memchr::memchr(b';', rest).unwrap_or(rest.len())];
+        self.at += value.len();
+        let (value, mut end) = (value.trim_ascii_end(), 0);
+        for word in value.split_inclusive(u8::is_ascii_whitespace) {
+            let is_comment = word.starts_with(b"(") && value.ends_with(b")");
+            if end > 0 && (is_comment || (word.contains(&b'=') && !word.starts_with(b"=?"))) {
+                break;
+            }
+            end += word.len();
+        }
+        value[..end].trim_ascii_end().to_vec()
     }
 
     fn parameter_value(&mut self) -> Vec<u8> {

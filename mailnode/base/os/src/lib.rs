@@ -27,7 +27,7 @@ pub use file::{
     watch_event_path, write_vectored_at,
 };
 pub use process::{
-    disable_huge_pages, lower_thread_priority, open_file_count, raise_low_open_file_limit,
+    confine, disable_huge_pages, lower_thread_priority, open_file_count, raise_low_open_file_limit,
     raise_open_file_limit, resident_memory, thread_count,
 };
 pub use socket::limit_unsent;

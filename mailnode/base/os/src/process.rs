@@ -59,6 +59,21 @@ pub fn lower_thread_priority() -> io::Result<()> {
     Ok(())
 }
 
+/// Limits this process permanently: it can allocate `memory` bytes, is killed after `cpu_seconds`, can open no further
+/// file or socket, and leaves no core dump. macOS does not limit the memory.
+///
+/// # Errors
+/// If the kernel refuses a limit.
+pub fn confine(memory: u64, cpu_seconds: u64) -> io::Result<()> {
+    let memory = cfg!(target_os = "linux").then_some((Resource::Data, memory));
+    let limits = [(Resource::Cpu, cpu_seconds), (Resource::Core, 0), (Resource::Nofile, 0)];
+    for (resource, wanted) in limits.into_iter().chain(memory) {
+        let limit = Some(getrlimit(resource).maximum.map_or(wanted, |maximum| maximum.min(wanted)));
+        setrlimit(resource, Rlimit { current: limit, maximum: limit })?;
+    }
+    Ok(())
+}
+
 /// Resident memory in bytes. `None` without proc(5), as on macOS.
 pub fn resident_memory() -> Option<i64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;

@@ -4,6 +4,8 @@
 //! a browser would and applies the allow-lists of `policy`. All CSS is rebuilt from an allow-list by `css`. The document
 //! is meant for a sandboxed frame under [`content_security_policy`], which would stop whatever these stages missed.
 //!
+//! [`Visible`] and [`plain_text`] give the text of the same HTML, for searches and previews.
+//!
 //! Pure functions on text. MIME and charsets are left to the caller.
 
 mod css;
@@ -12,8 +14,10 @@ mod links;
 mod outline;
 mod policy;
 mod readable;
+mod references;
 mod text;
 mod tokens;
+mod visible;
 
 use std::{
     collections::HashMap,
@@ -21,7 +25,12 @@ use std::{
 };
 
 use crate::policy::Context;
-pub use crate::{links::Link, readable::readable, text::TextFormat};
+pub use crate::{
+    links::Link,
+    readable::readable,
+    text::{TextFormat, join_split_words},
+    visible::{Visible, plain_text},
+};
 
 /// Most that one document may cost: bytes of output, plus [`ELEMENT_COST`] for each element. The rest is left out.
 const MAX_COST: usize = 10 * 1024 * 1024;

@@ -28,7 +28,7 @@ const MAX_JOINED_RESCANS: usize = 1000;
 const TEXT_BREAK: &str = "<wbr>";
 
 /// Left out with their content.
-const HIDDEN: [&str; 6] = ["svg", "math", "template", "select", "datalist", "xml"];
+pub(crate) const HIDDEN: [&str; 6] = ["svg", "math", "template", "select", "datalist", "xml"];
 const VOID: [&str; 5] = ["br", "col", "hr", "img", "wbr"];
 const TABLE_PARTS: [&str; 8] = ["caption", "col", "colgroup", "tbody", "td", "tfoot", "th", "thead"];
 

@@ -56,6 +56,20 @@ impl<'a> Line<'a> {
     }
 }
 
+/// Joins the lines of [`TextFormat::FlowedDeleteSpace`], which may end within a word.
+pub fn join_split_words(text: &str) -> String {
+    let (mut joined, mut open_depth) = (String::with_capacity(text.len()), None);
+    for line in text.lines().map(|line| Line::parse(line, TextFormat::FlowedDeleteSpace)) {
+        if open_depth != Some(line.depth) {
+            joined.extend(open_depth.map(|_| '\n'));
+            joined.extend(std::iter::repeat_n('>', line.depth).chain((line.depth > 0).then_some(' ')));
+        }
+        joined.extend([line.text, if line.is_flowed { "" } else { "\n" }]);
+        open_depth = line.is_flowed.then_some(line.depth);
+    }
+    joined
+}
+
 pub(crate) fn to_html(text: &str, format: TextFormat, collapse_quotes: bool, budget: &mut Budget) -> String {
     let mut source = text.trim_end().lines();
     let lines: Vec<Line<'_>> =

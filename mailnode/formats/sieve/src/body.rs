@@ -1,8 +1,10 @@
 //! The parts of a message that `body` compares. RFC 5173.
 
+use std::ops::ControlFlow;
+
 use mail_parser::decoders::html::add_html_token;
 use quorumail_message::mime::{self, Content, Part};
-use quorumail_text::{decode_charset, decode_header, part_text};
+use quorumail_text::{decode_charset, decode_header, labelled_part_text, part_text, read_pieces, unwrapped};
 
 use crate::{limits::MAX_BODY_BYTES, strings::truncated};
 
@@ -17,6 +19,12 @@ pub(crate) fn raw(message: &[u8]) -> Vec<String> {
 
 /// The decoded parts of these types. With `as_text`, HTML loses its markup.
 pub(crate) fn content(message: &[u8], types: &[String], as_text: bool) -> Vec<String> {
+    content_by(|message, part| part_text(message, part).into_owned(), message, types, as_text)
+}
+
+type Decoder = fn(&[u8], &Part) -> String;
+
+fn content_by(decode: Decoder, message: &[u8], types: &[String], as_text: bool) -> Vec<String> {
     if mime::header_end(message).is_none() {
         return Vec::new();
     }
@@ -31,7 +39,7 @@ pub(crate) fn content(message: &[u8], types: &[String], as_text: bool) -> Vec<St
         if !types.iter().any(|wanted| has_type(part, wanted)) {
             continue;
         }
-        for text in own_texts(message, part) {
+        for text in own_texts(decode, message, part) {
             let text = truncated(&text, room);
             room -= text.len();
             let is_html = as_text && part.content_type.is("text", "html");
@@ -41,9 +49,45 @@ pub(crate) fn content(message: &[u8], types: &[String], as_text: bool) -> Vec<St
     texts
 }
 
-/// The text parts without markup, and the subjects of attached messages.
+/// Each of [`text`] also on one line, so that a phrase is found wherever the sender's client has wrapped it.
+pub(crate) fn with_joined_lines(message: &[u8]) -> Vec<String> {
+    let mut texts = text(message);
+    let wrapped = texts.iter().filter(|text| text.trim().contains('\n'));
+    let joined: Vec<String> = wrapped.map(|text| unwrapped(text)).collect();
+    texts.extend(joined);
+    texts
+}
+
+/// The text parts as a person sees them.
+fn text(message: &[u8]) -> Vec<String> {
+    let (mut texts, mut room) = (Vec::new(), MAX_BODY_BYTES);
+    if mime::header_end(message).is_none() {
+        return texts;
+    }
+    read_pieces(message, |piece| {
+        // A transfer encoding takes at most three octets for one.
+        if let Some(visible) = has_type(piece.part, "text").then(|| piece.visible(4 * room)).flatten() {
+            let text = match piece.is_html() {
+                true => {
+                    unwrapped(&visible.text.replace('\u{a0}', " ").replace('\u{ad}', "")).trim().to_owned()
+                }
+                false => visible.text,
+            };
+            let text = truncated(&text, room);
+            room -= text.len();
+            texts.push(text.to_owned());
+        }
+        if room > 0 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    texts
+}
+
+/// For a mail rule: the [`text`], the source between the tags, which includes what is not displayed, and the subjects
+/// of attached messages.
 pub(crate) fn with_attached_subjects(message: &[u8]) -> Vec<String> {
-    let mut texts = content(message, &["text".to_owned()], true);
+    let mut texts = content_by(labelled_part_text, message, &["text".to_owned()], true);
+    let visible: Vec<String> = text(message).into_iter().filter(|text| !texts.contains(text)).collect();
+    texts.extend(visible);
     for header in content(message, &["message".to_owned()], false) {
         texts.extend(mime::field(header.as_bytes(), "Subject").map(|value| decode_header(&value)));
     }
@@ -59,9 +103,9 @@ fn has_type(part: &Part, wanted: &str) -> bool {
 }
 
 /// RFC 5173 5.2: of a multipart its prologue and epilogue, and of an attached message its header.
-fn own_texts(message: &[u8], part: &Part) -> Vec<String> {
+fn own_texts(decode: Decoder, message: &[u8], part: &Part) -> Vec<String> {
     match &part.content {
-        Content::Leaf => vec![part_text(message, part).into_owned()],
+        Content::Leaf => vec![decode(message, part)],
         Content::Message(inner) => vec![text_of(&message[inner.header.clone()])],
         Content::Multipart(parts) => {
             let range = |start: usize, end: usize| message.get(start..end).unwrap_or_default();

@@ -359,12 +359,24 @@ proptest! {
 }
 
 #[test]
+fn body_text_finds_a_phrase_across_lines_and_still_has_the_lines() {
+    for test in [r#":contains "quarterly report""#, r#":matches "The quarterly ??report*""#] {
+        let message =
+            Some("Content-Type: text/plain; format=flowed\r\n\r\nThe quarterly \r\nreport\r\n".to_owned());
+        let rule = format!(r#"if body :text {test} {{ fileinto "hit"; }}"#);
+        assert_eq!(World { message, ..World::default() }.actions(&[&rule]), "hit", "{test}");
+    }
+}
+
+#[test]
 fn body_text_decodes_each_character_reference_once() {
     for (html, text) in [
         ("K&ouml;ln K&#246;ln K&#xF6;ln", "Köln Köln Köln"),
         ("5&nbsp;&euro;&#160;Rech&shy;nung", "5 € Rechnung"),
         ("&amp;ouml; &lt;b&gt;", "&ouml; <b>"),
-        ("R&D &; &#; &nothing; &é", "R&D &; &#; &nothing; &é"),
+        ("R&D &; &#; &unknown; &é", "R&D &; &#; &unknown; &é"),
+        // As in a browser, the oldest names need no semicolon.
+        ("K&oumlln &nothing;", "Köln ¬hing;"),
     ] {
         let message = Some(format!("Content-Type: text/html; charset=utf-8\r\n\r\n<p>{html}</p>\r\n"));
         let rule = format!(r#"if body :text :contains "{text}" {{ fileinto "hit"; }}"#);

@@ -1,11 +1,12 @@
 //! The text of a message's body, and its preview (RFC 8970).
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::ControlFlow};
 
-use mail_parser::decoders::html::html_to_text;
 use quorumail_message::mime::{self, Content, Part};
 
-use crate::{decode_charset, transfer::decode_with_footer};
+use crate::{
+    charset::as_labelled, decode_charset, decode_content, read_pieces, transfer::decode_with_footer,
+};
 
 /// Longest preview. RFC 8970 3.3.
 pub const MAX_PREVIEW_CHARS: usize = 200;
@@ -44,78 +45,50 @@ pub fn part_text<'a>(message: &'a [u8], part: &Part) -> Cow<'a, str> {
     decode(message, part, &message[part.body.clone()])
 }
 
+/// Like [`part_text`], strictly by the part's label. Rules read both.
+pub fn labelled_part_text(message: &[u8], part: &Part) -> String {
+    let charset = part.content_type.parameter("charset").and_then(|name| str::from_utf8(name).ok());
+    let raw = &message[part.body.clone()];
+    let (octets, footer) =
+        decode_with_footer(&transfer_encoding(message, part), raw).unwrap_or((raw.into(), &[]));
+    let footer = (!footer.is_empty()).then(|| format!("\n{}", as_labelled(None, footer)));
+    as_labelled(charset, &octets).into_owned() + &footer.unwrap_or_default()
+}
+
 pub(crate) fn transfer_encoding(message: &[u8], part: &Part) -> String {
     let value = mime::field(&message[part.header.clone()], "Content-Transfer-Encoding");
     String::from_utf8_lossy(&value.unwrap_or_default()).into_owned()
 }
 
-fn decode<'a>(message: &[u8], part: &Part, raw: &'a [u8]) -> Cow<'a, str> {
+pub(crate) fn decode<'a>(message: &[u8], part: &Part, raw: &'a [u8]) -> Cow<'a, str> {
     let charset = part.content_type.parameter("charset").and_then(|name| str::from_utf8(name).ok());
+    let is_html = part.content_type.is("text", "html");
     match decode_with_footer(&transfer_encoding(message, part), raw) {
         Some((Cow::Owned(decoded), footer)) => {
-            let mut text = decode_charset(charset, &decoded).into_owned();
+            let mut text = decode_content(charset, is_html, &decoded).0.into_owned();
             if !footer.is_empty() {
                 text.push('\n');
                 text.push_str(&decode_charset(None, footer));
             }
             text.into()
         }
-        _ => decode_charset(charset, raw),
+        _ => decode_content(charset, is_html, raw).0,
     }
 }
 
 /// The start of the message's text on one line, without markup and quoted lines; at most [`MAX_PREVIEW_CHARS`]
 /// characters. Empty if the message has no text.
 pub fn preview(message: &[u8]) -> String {
-    let root = mime::walk(message);
-    let mut open = vec![&root];
-    while let Some(part) = open.pop() {
-        if let Content::Multipart(parts) = &part.content {
-            open.extend(parts.iter().rev());
-            continue;
-        }
-        let is_html = part.content_type.is("text", "html");
-        if !(is_html || part.content_type.is("text", "plain")) || is_attachment(message, part) {
-            continue;
-        }
-        let raw = &message[part.body.clone()];
-        let text = decode(message, part, &raw[..raw.len().min(PREVIEW_SOURCE)]);
-        let text = if is_html { html_to_text(&with_separated_blocks(&text)).into() } else { text };
+    let found = read_pieces(message, |piece| {
+        let visible = (piece.is_body() && !piece.is_forwarded).then(|| piece.visible(PREVIEW_SOURCE));
+        let text = visible.flatten().unwrap_or_default().text;
         let mut line = first_words(text.lines().filter(|line| !line.starts_with('>')));
         if line.is_empty() {
             line = first_words(text.lines());
         }
-        if !line.is_empty() {
-            return line;
-        }
-    }
-    String::new()
-}
-
-/// Adds white space before the tags that separate words on the screen.
-fn with_separated_blocks(html: &str) -> String {
-    const BLOCKS: [&str; 14] =
-        ["td", "th", "tr", "div", "li", "dt", "dd", "p", "h", "hr", "blockquote", "table", "pre", "section"];
-    let mut pieces = html.split('<');
-    let mut out = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        let name = piece
-            .trim_start_matches('/')
-            .split(|c: char| !c.is_ascii_alphabetic())
-            .next()
-            .unwrap_or_default();
-        out.extend([
-            if BLOCKS.iter().any(|block| block.eq_ignore_ascii_case(name)) { "<br><" } else { "<" },
-            piece,
-        ]);
-    }
-    out
-}
-
-fn is_attachment(message: &[u8], part: &Part) -> bool {
-    mime::field(&message[part.header.clone()], "Content-Disposition")
-        .and_then(|value| mime::parse_disposition(&value))
-        .is_some_and(|disposition| disposition.kind.eq_ignore_ascii_case(b"attachment"))
+        if line.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(line) }
+    });
+    found.unwrap_or_default()
 }
 
 fn first_words<'a>(lines: impl Iterator<Item = &'a str>) -> String {

@@ -75,8 +75,10 @@ impl Footers {
             return Err(UNREADABLE);
         }
         let encoding = String::from_utf8_lossy(&mime::transfer_encoding(header)).into_owned();
-        let mut text =
-            decode_transfer(&encoding, &message[part.body.clone()]).ok_or(UNREADABLE)?.into_owned();
+        // The text could not be written in that encoding again.
+        let decoded =
+            decode_transfer(&encoding, &message[part.body.clone()]).filter(|_| !encoding.contains("uue"));
+        let mut text = decoded.ok_or(UNREADABLE)?.into_owned();
         let charset = String::from_utf8_lossy(part.content_type.parameter("charset").unwrap_or(b"us-ascii"))
             .to_lowercase();
         let extends_ascii = !["utf", "ucs", "unicode"].iter().any(|name| charset.contains(name));

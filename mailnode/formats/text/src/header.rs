@@ -1,9 +1,12 @@
 //! Decoding of header values: unfolding, encoded words (RFC 2047) and parameters (RFC 2231).
 
-use quorumail_message::mime::ContentType;
+use std::borrow::Cow;
+
+use quorumail_message::mime::{self, ContentType};
 
 use crate::{
-    decode_charset,
+    charset::detect,
+    decode_charset, decode_content,
     transfer::{base64, hex_pair, quoted_printable},
 };
 
@@ -52,6 +55,30 @@ pub fn decode_header(raw_value: &[u8]) -> String {
     out
 }
 
+/// A header in which the fields with raw octets of another charset are converted to UTF-8. That charset is the one of
+/// the header's Content-Type, or else is detected from all those fields together.
+pub fn header_in_utf8(header: &[u8]) -> Cow<'_, [u8]> {
+    if str::from_utf8(header).is_ok() {
+        return header.into();
+    }
+    let content_type = mime::field(header, "Content-Type").and_then(|value| mime::parse_content_type(&value));
+    let label = content_type.as_ref().and_then(|field| str::from_utf8(field.parameter("charset")?).ok());
+    let fields = || mime::fields(header).map(|(_, whole)| (whole, str::from_utf8(whole).is_ok()));
+    let foreign: Vec<u8> =
+        fields().filter(|(_, is_utf8)| !is_utf8).flat_map(|(whole, _)| whole).copied().collect();
+    let (text, is_right) = decode_content(label, false, &foreign);
+    // A charset such as UTF-16 cannot be that of a header.
+    let label = label.filter(|_| is_right && text.contains(':')).unwrap_or_else(|| detect(&foreign).name());
+    let mut out = Vec::with_capacity(header.len());
+    for (whole, is_utf8) in fields() {
+        out.extend_from_slice(
+            if is_utf8 { String::from_utf8_lossy(whole) } else { decode_charset(Some(label), whole) }
+                .as_bytes(),
+        );
+    }
+    out.into()
+}
+
 fn unfold(value: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(value.len());
     let mut line_start = false;
@@ -77,6 +104,11 @@ impl Word<'_> {
         self.charset.eq_ignore_ascii_case(next.charset)
             && !matches!(next.octets.as_slice(), [0x1b, ..] | [0xfe, 0xff, ..] | [0xff, 0xfe, ..])
     }
+}
+
+/// The length of the encoded word at the start of `octets`.
+pub(crate) fn encoded_word_len(octets: &[u8]) -> Option<usize> {
+    encoded_word(octets).map(|(_, length)| length)
 }
 
 /// The encoded word at the start of `octets`, and its length. Spaces in it are tolerated.
@@ -160,9 +192,22 @@ mod tests {
     }
 
     #[test]
+    fn raw_fields_are_in_the_charset_of_the_body() {
+        let header =
+            b"Subject: \xc4\xc1\r\nTo: K\xc3\xb6ln\r\nContent-Type: text/plain; charset=koi8-r\r\n\r\n";
+        assert!(header_in_utf8(header).starts_with("Subject: да\r\nTo: Köln\r\n".as_bytes()));
+        let header = b"Subject: K\xf6ln\r\nContent-Type: text/plain; charset=utf-8\r\n";
+        assert!(header_in_utf8(header).starts_with("Subject: Köln".as_bytes()));
+    }
+
+    #[test]
     fn file_names_are_decoded_in_every_notation() {
         for parameters in [
             "filename=\"März 1.pdf\"",
+            "filename=März 1.pdf ; size=3",
+            "filename=März 1.pdf (a comment)",
+            "filename=März 1.pdf size=3",
+            "filename==?utf-8?q?M=C3=A4rz?= =?utf-8?q?_1.pdf?=",
             "filename=\"=?utf-8?q?M=C3=A4rz_1.pdf?=\"",
             "filename*=iso-8859-1'de'M%E4rz%201.pdf",
             "filename*2=\" 1.pdf\"; filename*0*=utf-8''M%C3; filename*1*=%A4rz",

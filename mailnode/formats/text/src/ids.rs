@@ -47,13 +47,45 @@ pub fn reply_ids(start: &[u8]) -> Option<(String, String)> {
     Some((id('T', &[first(own).as_deref().unwrap_or(header)]), id('T', &[ancestor.as_slice()])))
 }
 
+/// The [`thread_id`] of a message that names only this one, and the same for each of the last `most` messages that it
+/// refers to, oldest first. `None` without a Message-ID or a reference, and if the header does not end within `start`.
+pub fn thread_references(start: &[u8], most: usize) -> Option<(String, Vec<String>)> {
+    let header = &start[..mime::header_end(start)?];
+    let value = |name| mime::field(header, name).unwrap_or_default();
+    let values = [value("References"), value("In-Reply-To")];
+    let mut references: Vec<Vec<u8>> = values.iter().flat_map(|value| loose_message_ids(value)).collect();
+    references.dedup();
+    let own =
+        first_message_id(&value("Message-ID")).or_else(|| references.first().map(|_| header.to_vec()))?;
+    let last = &references[references.len().saturating_sub(most)..];
+    Some((id('T', &[&own]), last.iter().map(|reference| id('T', &[reference])).collect()))
+}
+
 /// The MAILBOXID of a folder.
 pub fn folder_id(owner_address: &str, uid_validity: u32) -> String {
     id('F', &[&uid_validity.to_be_bytes(), owner_address.as_bytes()])
 }
 
+/// Some programs write ids in encoded words, or without their brackets.
+fn loose_message_ids(value: &[u8]) -> Vec<Vec<u8>> {
+    if value.contains(&b'<') {
+        return message_ids(value).collect();
+    }
+    let decoded = crate::decode_header(value);
+    let bare = decoded.split_ascii_whitespace().filter(|word| word.contains('@'));
+    if decoded.contains('<') {
+        message_ids(decoded.as_bytes()).collect()
+    } else {
+        bare.map(Vec::from).collect()
+    }
+}
+
 fn first_message_id(value: &[u8]) -> Option<Vec<u8>> {
-    value.split(|&octet| octet == b'<').skip(1).find_map(|rest| {
+    message_ids(value).next()
+}
+
+fn message_ids(value: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    value.split(|&octet| octet == b'<').skip(1).filter_map(|rest| {
         let inner = &rest[..memchr::memchr(b'>', rest)?];
         let id: Vec<u8> = inner.iter().copied().filter(|octet| !octet.is_ascii_whitespace()).collect();
         (!id.is_empty()).then_some(id)

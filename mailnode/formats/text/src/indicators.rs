@@ -1,15 +1,12 @@
 //! The properties by which copies of a harmful message are recognised: its sender, links and attachments.
 
-use std::sync::OnceLock;
+use std::{ops::ControlFlow, sync::OnceLock};
 
 use mail_parser::{MessageParser, decoders::html::add_html_token};
-use quorumail_message::mime::{self, Content, Part};
+use quorumail_message::mime;
 use ring::digest::{SHA256, digest};
 
-use crate::{
-    body::{is_text, transfer_encoding},
-    decode_transfer, fold, part_text,
-};
+use crate::{Piece, Visible, body::is_text, fold, labelled_part_text, part_text, people, read_pieces};
 
 /// Longest character reference that is decoded, in bytes.
 const MAX_REFERENCE: usize = 40;
@@ -59,6 +56,13 @@ impl<'a> Indicators<'a> {
                 addresses.extend(from.iter().filter_map(|one| one.address()).map(normal_address));
             }
         }
+        // Readers of malformed fields differ, so those that webmail shows count as well.
+        let shown =
+            names.iter().flat_map(|name| people(self.header(), name)).flat_map(|people| people.members);
+        let known: std::collections::HashSet<String> = addresses.iter().cloned().collect();
+        let shown =
+            shown.filter(|person| !person.address.is_empty()).map(|person| normal_address(&person.address));
+        addresses.extend(shown.filter(|address| !known.contains(address)));
         addresses
     }
 
@@ -95,29 +99,32 @@ fn normal_address(address: &str) -> String {
     parts.map_or_else(|| address.to_owned(), |(local, domain)| format!("{local}@{domain}")).to_lowercase()
 }
 
-fn for_each_leaf(message: &[u8], mut visit: impl FnMut(&Part)) {
-    let root = mime::walk(message);
-    let mut open = vec![&root];
-    while let Some(part) = open.pop() {
-        match &part.content {
-            Content::Multipart(parts) if !parts.is_empty() => open.extend(parts),
-            Content::Message(inner) => open.push(inner),
-            _ => visit(part),
+fn for_each_leaf(message: &[u8], mut visit: impl FnMut(&Piece<'_>)) {
+    read_pieces(message, |piece| {
+        if piece.is_leaf() {
+            visit(piece);
         }
-    }
+        ControlFlow::<()>::Continue(())
+    });
 }
 
-/// The folded text of all parts that a client or a browser may show, as written and with character references decoded.
+/// The folded text of all parts that a client or a browser may show: as written, with character references decoded, and
+/// as displayed.
 fn link_text(message: &[u8]) -> String {
     let mut all = String::new();
-    for_each_leaf(message, |part| {
+    for_each_leaf(message, |piece| {
+        let part = piece.part;
         if !is_text(part)
             && !part.content_type.is("application", "octet-stream")
             && !part.content_type.subtype.ends_with(b"+xml")
         {
             return;
         }
-        let mut text = part_text(message, part).into_owned();
+        let (mut text, labelled) =
+            (part_text(piece.source, part).into_owned(), labelled_part_text(piece.source, part));
+        if labelled != text {
+            text.extend(["\n", &labelled]);
+        }
         // RFC 3676 4.2: such a line may break within a word.
         if part.content_type.parameter("delsp").is_some_and(|value| value.eq_ignore_ascii_case(b"yes")) {
             text = text.replace(" \r\n", "").replace(" \n", "");
@@ -126,6 +133,10 @@ fn link_text(message: &[u8]) -> String {
         all.push_str(&fold(&text));
         if text.contains('&') {
             all.push_str(&fold(&without_references(&text)));
+        }
+        if piece.is_html() {
+            let visible = Visible::of(&text);
+            all.extend([fold(&visible.text), fold(&visible.extras)]);
         }
     });
     all
@@ -144,10 +155,8 @@ fn without_references(text: &str) -> String {
 
 fn part_hashes(message: &[u8]) -> Vec<String> {
     let mut hashes: Vec<String> = Vec::new();
-    for_each_leaf(message, |part| {
-        let raw = &message[part.body.clone()];
-        let decoded = decode_transfer(&transfer_encoding(message, part), raw);
-        let hash = digest(&SHA256, decoded.as_deref().unwrap_or(raw));
+    for_each_leaf(message, |piece| {
+        let hash = digest(&SHA256, &piece.content());
         hashes.push(hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect());
     });
     hashes

@@ -1,6 +1,10 @@
 //! A plain-text view of an untrusted message, for those who decide on quarantined mail and held list posts.
 
-use mail_parser::{MessageParser, MimeHeaders as _};
+use std::ops::ControlFlow;
+
+use quorumail_message::mime::Content;
+
+use crate::{plain_text, read_pieces};
 
 /// Bytes from the start of a message that a preview covers. This also bounds the nesting of its parts.
 pub const PREVIEW_BYTES: u32 = 64 << 10;
@@ -32,11 +36,19 @@ impl Preview {
             truncated: size > start.len() as u64,
             ..Self::default()
         };
-        if let Some(message) = MessageParser::default().parse(start) {
-            preview.text = without_signatures(&printable(message.body_text(0).unwrap_or_default().trim()));
-            let names = message.attachments().map(|part| part.attachment_name().unwrap_or("(no name)"));
-            preview.attachments = names.map(printable).collect();
-        }
+        read_pieces(start, |piece| {
+            let name = piece.file_name();
+            if piece.is_body() && (piece.is_message || name.is_none()) {
+                if preview.text.is_empty() && !piece.is_forwarded {
+                    let source = piece.source_text(usize::MAX).unwrap_or_default();
+                    let text = if piece.is_html() { plain_text(&source).into() } else { source };
+                    preview.text = without_signatures(&printable(text.trim()));
+                }
+            } else if piece.is_leaf() || matches!(piece.part.content, Content::Message(_)) {
+                preview.attachments.push(printable(name.as_deref().unwrap_or("(no name)")));
+            }
+            ControlFlow::<()>::Continue(())
+        });
         preview
     }
 }

@@ -1,28 +1,24 @@
 //! The text that searches look at. RFC 9051 6.4.4.
 //!
 //! The scan and the full-text index both use it, which is why their results agree. When its output changes for some
-//! message, raise the version of the index.
+//! message, raise the revision of the index.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::ControlFlow};
 
-use quorumail_message::mime::{self, Content, Part};
+use quorumail_message::mime::{self, Content};
 
 use crate::{
-    body::{is_text, transfer_encoding},
-    decode_header, decode_parameter, decode_transfer, fold,
-    fold::fold_into,
-    part_text,
+    Piece, body::is_text, decode_header, fold, fold::fold_into, header_in_utf8, read_pieces,
+    search_form::push_unwrapped, unwrapped,
 };
-
-/// Levels of attached messages that are unpacked although they have a transfer encoding (RFC 2046 5.2.1 forbids one).
-const MAX_ENCODED_DEPTH: usize = 2;
 
 /// A message decoded and [folded](fold()).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Searchable {
     /// One line `name: value` for each field of the message and of its MIME parts, and one for each file name.
     pub headers: String,
-    /// All text parts, delivery reports, and attached messages with their headers.
+    /// The visible text of each text part and delivery report on one line, with the addresses of its links. Attached
+    /// messages add their headers, and wrappers the names of their files.
     pub body: String,
 }
 
@@ -30,13 +26,14 @@ impl Searchable {
     /// Decodes a whole message.
     pub fn of(message: &[u8]) -> Self {
         let mut text = Self::default();
-        let root = mime::walk(message);
-        push_header(&message[root.header.clone()], &mut text.headers);
-        text.push_content(message, &root, 0);
+        read_pieces(message, |piece| {
+            text.push(piece);
+            ControlFlow::<()>::Continue(())
+        });
         text
     }
 
-    /// The octets of a message that [`Searchable::of`] would decode, found without decoding or copying them.
+    /// The octets of the headers and text parts of a message, found without decoding or copying them.
     pub fn source_len(message: &[u8]) -> usize {
         let root = mime::walk(message);
         let (mut len, mut open) = (0, vec![&root]);
@@ -54,7 +51,7 @@ impl Searchable {
 
     /// Whether the body contains a folded needle (BODY).
     pub fn body_contains(&self, needle: &str) -> bool {
-        contains(&self.body, needle)
+        contains(&self.body, &unwrapped(needle))
     }
 
     /// Whether the headers or the body contain a folded needle (TEXT).
@@ -62,45 +59,20 @@ impl Searchable {
         contains(&self.headers, &squeeze(needle)) || self.body_contains(needle)
     }
 
-    /// The recursion is bounded by [`mime::MAX_DEPTH`] and [`MAX_ENCODED_DEPTH`].
-    fn push_content(&mut self, message: &[u8], part: &Part, encoded_depth: usize) {
-        self.push_file_names(message, part);
-        match &part.content {
-            Content::Multipart(parts) if !parts.is_empty() => {
-                for child in parts {
-                    push_header(&message[child.header.clone()], &mut self.headers);
-                    self.push_content(message, child, encoded_depth);
-                }
-            }
-            Content::Message(inner) => {
-                match decode_transfer(&transfer_encoding(message, part), &message[part.body.clone()]) {
-                    Some(Cow::Owned(decoded)) if encoded_depth < MAX_ENCODED_DEPTH => {
-                        self.push_attached(&decoded, &mime::walk(&decoded), encoded_depth + 1);
-                    }
-                    Some(Cow::Owned(_)) => {}
-                    _ => self.push_attached(message, inner, encoded_depth),
-                }
-            }
-            _ if is_text(part) => {
-                fold_into(&part_text(message, part), &mut self.body);
-                self.body.push('\n');
-            }
-            _ => {}
+    fn push(&mut self, piece: &Piece<'_>) {
+        if piece.is_message && piece.is_forwarded {
+            push_header(piece.header(), &mut self.body);
+        } else if !piece.is_unwrapped {
+            push_header(piece.header(), &mut self.headers);
         }
-    }
-
-    fn push_attached(&mut self, message: &[u8], root: &Part, encoded_depth: usize) {
-        push_header(&message[root.header.clone()], &mut self.body);
-        self.push_content(message, root, encoded_depth);
-    }
-
-    fn push_file_names(&mut self, message: &[u8], part: &Part) {
-        let disposition = mime::field(&message[part.header.clone()], "Content-Disposition")
-            .and_then(|value| mime::parse_disposition(&value));
-        let file_name = disposition.and_then(|field| decode_parameter(&field, "filename"));
-        for name in [file_name, decode_parameter(&part.content_type, "name")].into_iter().flatten() {
-            self.headers.push_str(&squeeze(&fold(&name)));
-            self.headers.push('\n');
+        for name in piece.file_names() {
+            let out = if piece.is_unwrapped { &mut self.body } else { &mut self.headers };
+            out.extend([&squeeze(&fold(&name)), "\n"]);
+        }
+        let Some(visible) = piece.visible(usize::MAX) else { return };
+        for text in [visible.text, visible.extras].iter().filter(|text| !text.is_empty()) {
+            push_unwrapped(&fold(text), &mut self.body);
+            self.body.push('\n');
         }
     }
 }
@@ -110,7 +82,7 @@ fn contains(text: &str, needle: &str) -> bool {
 }
 
 fn push_header(header: &[u8], out: &mut String) {
-    for (name, whole) in mime::fields(header) {
+    for (name, whole) in mime::fields(&header_in_utf8(header)) {
         fold_into(&String::from_utf8_lossy(name), out);
         out.push_str(": ");
         out.push_str(&searchable_field(whole));
@@ -208,6 +180,15 @@ mod tests {
     }
 
     #[test]
+    fn invitations_and_messages_in_files_are_read_as_they_are_displayed() {
+        let text = multipart(&[
+            "Content-Type: text/calendar\r\n\r\nLOCATION:Room 4\\, An\r\n nex",
+            "Content-Type: application/octet-stream; name=fw.eml\r\n\r\nSubject: x\r\n\r\nforwarded",
+        ]);
+        assert!(text.body_contains("room 4, annex") && text.body_contains("forwarded"));
+    }
+
+    #[test]
     fn broken_mime_is_searched_as_far_as_it_can_be_read() {
         let text = multipart(&[
             "Content-Transfer-Encoding: base64\r\n\r\nS8O2bG4=\r\n____\r\nList footer",
@@ -223,6 +204,19 @@ mod tests {
     fn an_address_with_comments_is_found_in_its_plain_form() {
         assert!(searchable_field(b"From: A <user (comment)@ (c) domain>\r\n").contains("<user@domain>"));
         assert_eq!(searchable_field(b"From: A (B) <user@domain>\r\n"), "a (b) <user@domain>");
+    }
+
+    #[test]
+    fn html_is_searched_as_it_is_displayed() {
+        let text = multipart(&[
+            "Content-Type: text/html\r\n\r\n<td align=\"center\">M&uuml;ller R&amp;D order&nbsp;<b>4711</b>, \
+             delivery\r\n date <a href=\"https://shop.example/x\">here</a>",
+            "Content-Type: text/plain; format=flowed; delsp=yes\r\n\r\n> Donau \r\n> dampfer",
+        ]);
+        for needle in ["Müller R&D order 4711", "delivery date", "shop.example/x", "Donaudampfer"] {
+            assert!(text.body_contains(&fold(needle)), "{needle}");
+        }
+        assert!(!text.contains("center") && !text.contains("nbsp"));
     }
 
     proptest! {

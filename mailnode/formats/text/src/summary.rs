@@ -1,10 +1,10 @@
 //! The properties of a message that JMAP sorts and filters by. RFC 8621 4.1.4, 4.4.2.
 
-use mail_parser::{DateTime, parsers::MessageStream};
+use mail_parser::DateTime;
 use quorumail_message::mime::{self, Content, Part};
 use serde::{Deserialize, Serialize};
 
-use crate::{base_subject, decode_header, sort_key};
+use crate::{People, base_subject, decode_header, header_in_utf8, sort_key};
 
 /// Texts are compared by this many bytes of their sort key.
 const MAX_KEY_BYTES: usize = 64;
@@ -30,8 +30,8 @@ impl Summary {
     /// Summarises a whole message.
     pub fn of(message: &[u8]) -> Self {
         let root = mime::walk(message);
-        let header = &message[root.header.clone()];
-        let field = |name: &str| mime::field(header, name).unwrap_or_default();
+        let header = header_in_utf8(&message[root.header.clone()]);
+        let field = |name: &str| mime::field(&header, name).unwrap_or_default();
         let date = DateTime::parse_rfc822(&format!("{}\r\n", String::from_utf8_lossy(&field("Date"))));
         Self {
             sent: date.filter(DateTime::is_valid).map(|date| date.to_timestamp()),
@@ -49,14 +49,10 @@ fn short_key(text: &str) -> String {
     key
 }
 
-fn first_address(mut value: Vec<u8>) -> String {
-    value.truncate(MAX_ADDRESS_BYTES);
-    value.extend_from_slice(b"\r\n");
-    let parsed = MessageStream::new(&value).parse_address();
-    let Some(first) = parsed.as_address().and_then(|addresses| addresses.first()) else {
-        return String::new();
-    };
-    first.name().filter(|name| !name.is_empty()).or(first.address()).unwrap_or_default().to_owned()
+fn first_address(value: Vec<u8>) -> String {
+    let field = [b"To:", &value[..value.len().min(MAX_ADDRESS_BYTES)]].concat();
+    let first = People::of_fields([field.as_slice()]).into_iter().flat_map(|people| people.members).next();
+    first.map(|first| if first.name.is_empty() { first.address } else { first.name }).unwrap_or_default()
 }
 
 /// The depth is bounded by [`mime::MAX_DEPTH`].

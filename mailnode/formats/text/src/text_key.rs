@@ -6,7 +6,7 @@ use quorumail_message::mime;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::{Searchable, fold, searchable_field, squeeze, without_accents};
+use crate::{Searchable, fold, header_in_utf8, search_form, searchable_field, squeeze, unwrapped};
 
 /// Header fields whose values the full-text index holds. Positions are part of the index's format.
 pub const INDEXED_FIELDS: [&str; 6] = ["subject", "from", "to", "cc", "bcc", "message-id"];
@@ -36,19 +36,18 @@ impl TextKey {
     /// An empty needle matches every message, or with [`Scope::Field`] every message that has the field.
     pub fn new(scope: Scope, needle: &str) -> Self {
         let needle = fold(needle);
-        let needle = if matches!(scope, Scope::Field(_)) { squeeze(&needle).into_owned() } else { needle };
+        let needle =
+            if matches!(scope, Scope::Field(_)) { squeeze(&needle).into_owned() } else { unwrapped(&needle) };
         Self { scope, needle, unaccented: None }
     }
 
-    /// The same search [without regard to accents](without_accents).
+    /// The same search without regard to accents and typography, in the [`search_form`].
     pub fn ignoring_accents(self) -> Self {
-        let plain = without_accents(&self.needle).into_owned();
-        // Only the alphabets below U+0800 have accents.
-        let is_affected = plain.chars().any(|c| c.is_alphabetic() && c < '\u{800}');
-        Self { unaccented: is_affected.then_some(plain), ..self }
+        let plain = search_form(&self.needle).into_owned();
+        Self { unaccented: (!plain.is_empty()).then_some(plain), ..self }
     }
 
-    /// The folded needle without its accents, if the search ignores them.
+    /// The needle in its [`search_form`], if the search ignores accents.
     pub fn unaccented_needle(&self) -> Option<&str> {
         self.unaccented.as_deref()
     }
@@ -59,10 +58,25 @@ impl TextKey {
         memchr::memmem::find(text.as_bytes(), needle.as_bytes()).is_some()
     }
 
+    /// A user's phrase also continues past the marks of a quoted line.
+    fn is_in_body(&self, body: &str) -> bool {
+        let (text, needle) = self.comparable(body);
+        let is_in = |text: &str| memchr::memmem::find(text.as_bytes(), needle.as_bytes()).is_some();
+        let unquoted = || {
+            let words = text.split_inclusive(' ').map(|word| word.trim_start_matches('>'));
+            words.filter(|word| *word != " ").collect::<String>()
+        };
+        is_in(&text)
+            || (self.unaccented.is_some()
+                && needle.contains(' ')
+                && text.contains(" >")
+                && is_in(&unquoted()))
+    }
+
     /// A folded text and the needle, both in the form in which they are compared.
     fn comparable<'a>(&'a self, folded: &'a str) -> (Cow<'a, str>, &'a str) {
         match &self.unaccented {
-            Some(needle) => (without_accents(folded), needle.as_str()),
+            Some(needle) => (search_form(folded), needle.as_str()),
             None => (Cow::Borrowed(folded), self.needle.as_str()),
         }
     }
@@ -96,14 +110,15 @@ impl TextKey {
     /// Whether a message with this raw header matches; `None` if that takes its `text` and none is given.
     pub fn matches(&self, header: &[u8], text: Option<&Searchable>) -> Option<bool> {
         match &self.scope {
-            Scope::Field(name) => {
-                Some(fields_named(header, name.as_bytes()).any(|whole| self.is_in(&searchable_field(whole))))
-            }
-            Scope::Body => text.map(|text| self.is_in(&text.body)),
+            Scope::Field(name) => Some(
+                fields_named(&header_in_utf8(header), name.as_bytes())
+                    .any(|whole| self.is_in(&searchable_field(whole))),
+            ),
+            Scope::Body => text.map(|text| self.is_in_body(&text.body)),
             Scope::Text => text.map(|text| {
                 let (headers, needle) = self.comparable(&text.headers);
                 memchr::memmem::find(headers.as_bytes(), squeeze(needle).as_bytes()).is_some()
-                    || self.is_in(&text.body)
+                    || self.is_in_body(&text.body)
             }),
         }
     }
@@ -173,6 +188,15 @@ mod tests {
             assert_eq!(key.ignoring_accents().matches(message, Some(&text)), Some(true), "{needle}");
         }
         assert!(!TextKey::new(Scope::Body, "\u{301}").ignoring_accents().is_in("plain"));
+    }
+
+    #[test]
+    fn a_phrase_is_found_across_the_ends_of_lines() {
+        let message = b"\r\nthe delivery\r\ndate\r\n> > as we\r\n>> agreed\r\n";
+        let (text, key) = (Searchable::of(message), |needle| TextKey::new(Scope::Body, needle));
+        for key in [key("delivery date"), key("delivery\r\ndate"), key("we agreed").ignoring_accents()] {
+            assert_eq!(key.matches(message, Some(&text)), Some(true), "{key:?}");
+        }
     }
 
     #[test]

@@ -18,8 +18,28 @@ pub(crate) fn decode_with_footer<'a>(encoding: &str, octets: &'a [u8]) -> Option
             let (data, footer) = octets.split_at(footer_start(octets));
             Some((base64(data).into(), footer))
         }
+        "x-uuencode" | "x-uue" | "uuencode" => Some((uudecode(octets).into(), &[])),
         _ => None,
     }
+}
+
+/// The lines `begin` and `end` have lower-case letters, which data has not.
+fn uudecode(octets: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(octets.len() / 4 * 3);
+    for line in octets.split(|octet| b"\r\n".contains(octet)) {
+        let Some((length, data)) = line.split_first() else { continue };
+        if line.iter().all(|octet| (b' '..=b'`').contains(octet)) {
+            let sextet = |octet: &u8| u32::from(octet - b' ') & 63;
+            let end = out.len() + sextet(length) as usize;
+            for group in data.chunks(4) {
+                let bits = (0..4).fold(0, |bits, at| (bits << 6) | group.get(at).map_or(0, sextet));
+                out.extend_from_slice(&bits.to_be_bytes()[1..]);
+            }
+            // Spaces at the end of a line, which stand for zeros, get lost in transport.
+            out.resize(end.min(out.len() + 45), 0);
+        }
+    }
+    out
 }
 
 const NOT_BASE64: u8 = 0xff;
@@ -123,8 +143,13 @@ mod tests {
     }
 
     #[test]
+    fn uuencoded_data_is_decoded() {
+        assert_eq!(decoded("X-UUencode", "begin 644 a.txt\r\n%:&5L;&\\`\r\n`\r\nend\r\n"), "hello");
+    }
+
+    #[test]
     fn an_unknown_encoding_is_reported() {
-        assert_eq!(decode_transfer("x-uuencode", b"x"), None);
+        assert_eq!(decode_transfer("x-binhex", b"x"), None);
         assert_eq!(decoded("8bit", "a=20"), "a=20");
     }
 }

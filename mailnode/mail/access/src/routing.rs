@@ -13,7 +13,8 @@ use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use quorumail_consensus::GroupId;
 use quorumail_store::{
-    Applied, CommandId, MailboxId, MailboxRecord, Op, Operation, Query, Refusal, Reply, ReplyLink, reply_link,
+    Applied, CommandId, MailboxId, MailboxRecord, Op, Operation, Query, Refusal, Reply, ReplyLink,
+    thread_link,
 };
 
 use crate::{
@@ -135,10 +136,10 @@ impl<'a> Route<'a> {
     }
 }
 
-/// The link of a reply that is new to a mailbox. A restored one keeps the thread that it had.
+/// The link of a message that is new to a mailbox. A restored one keeps the thread that it had.
 fn replies_in(operation: &Operation, body: &[u8]) -> Vec<ReplyLink> {
     let is_restored = matches!(operation, Operation::Base(Op::RestoreMessage { .. } | Op::BringBack(_)));
-    if is_restored || operation.mailbox().is_none() { Vec::new() } else { Vec::from_iter(reply_link(body)) }
+    if is_restored || operation.mailbox().is_none() { Vec::new() } else { Vec::from_iter(thread_link(body)) }
 }
 
 impl Groups {
@@ -182,7 +183,7 @@ impl Groups {
         self.execute_with_replies(group, id, operation, body, replies, within)
     }
 
-    /// Like [`Groups::execute`], for an operation whose messages were staged: `replies` are their [`reply_link`]s.
+    /// Like [`Groups::execute`], for an operation whose messages were staged: `replies` are their [`thread_link`]s.
     pub fn execute_with_replies(
         &self,
         group: GroupId,

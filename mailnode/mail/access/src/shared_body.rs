@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use quorumail_consensus::GroupId;
 use quorumail_message::headers;
 use quorumail_store::{
-    Applied, CommandId, ContentHash, MAILBOX_DATA_LEVEL, Op, Refusal, ReplyLink, SharedBody, reply_link,
+    Applied, CommandId, ContentHash, MAILBOX_DATA_LEVEL, Op, Refusal, ReplyLink, SharedBody, thread_link,
 };
 use tokio::time::Instant;
 
@@ -83,7 +83,7 @@ impl Groups {
         let mut route = Route::new(self, op.mailbox(), group, within);
         let hash = hash(common.clone()).await?;
         let shared = SharedBody { hash, len, upload: None, chunks: 0 };
-        let reply = reply_link(&message);
+        let reply = thread_link(&message);
         loop {
             let outcome = self.propose_parts(&route, id, &op, shared, (&own, &common), reply).await;
             if !route.must_repeat(&outcome) {

@@ -1,7 +1,6 @@
 //! The notices about a post that has just been held: to the moderators, and to its author.
 
 use bytes::Bytes;
-use mail_parser::MessageParser;
 use quorumail_authentication::suspect;
 use quorumail_compose::one_line;
 use quorumail_message::{Address, Domain, headers, list, percent};
@@ -12,8 +11,6 @@ use crate::{
     Incoming, Lists, author, entry_id, group, link, notices::proven_author, requests, worker::HELD_DAYS,
 };
 
-/// Bytes of a post that are searched for its text.
-const MAX_EXAMINED: usize = 256 * 1024;
 /// Characters of the text that moderators get.
 const MAX_QUOTED: usize = 4000;
 
@@ -107,9 +104,7 @@ fn page_at(host: &Domain, record: &ListRecord) -> String {
 
 /// The start of a message's text, with each line quoted so that none passes for a part of the notice.
 fn quoted(message: &[u8]) -> String {
-    let parsed = MessageParser::default().parse(&message[..message.len().min(MAX_EXAMINED)]);
-    let text = parsed.as_ref().and_then(|parsed| parsed.body_text(0)).unwrap_or_default();
-    let text = text.trim();
+    let text = quorumail_text::Preview::of(message, message.len() as u64).text;
     let start: String = text.chars().take(MAX_QUOTED).collect();
     let mut quoted = String::new();
     for line in start.lines().chain((start.len() < text.len()).then_some("[...]")) {

@@ -1,7 +1,7 @@
 //! Keeps the full-text index and the email index up to date in the background, within a share of one CPU.
 //!
-//! Queries are correct without it. It spares them the wait for indexing large folders, also after a failover, and removes
-//! the index of mail that is gone.
+//! It spares queries the wait for indexing large folders, also after a failover, and removes the index of mail that is
+//! gone. Only the words of attached files depend on it.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -23,10 +23,13 @@ const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The share of time spent on indexing while the node's replicas change, and while they do not.
 const BUSY_SHARE: f64 = 0.03;
 const IDLE_SHARE: f64 = 0.33;
+/// Attached files get more, because no query makes up for their backlog.
+const BUSY_FILES_SHARE: f64 = 0.1;
 /// Most working time that can be saved up, in seconds.
 const MAX_CREDIT: f64 = 0.1;
 /// Most tasks that wait. Further changes are dropped; a search or the next sweep makes up for them.
 const MAX_TASKS: usize = 20_000;
+const FIRST_FOLDER: FolderAddress = FolderAddress { group: 0, mailbox: MailboxId(0), folder: FolderId(0) };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Task {
@@ -39,6 +42,20 @@ enum Task {
     Emails(u32, MailboxId),
     /// All email indexes, from this one on.
     EmailSweep(u32, MailboxId),
+    /// The attached files in one folder.
+    Files(FolderAddress),
+    /// Those in the folders of one mailbox, from this one on.
+    MailboxFiles(FolderAddress),
+    /// Those in all tracked mailboxes, from this folder on.
+    FileSweep(FolderAddress),
+}
+
+/// Each kind has its own queue and share of the time, so that a slow file holds up nothing else.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Work {
+    #[default]
+    Messages,
+    Files,
 }
 
 /// When the next sweep is due.
@@ -66,19 +83,21 @@ impl SweepSchedule {
 /// Tasks in turn, each once.
 #[derive(Default)]
 struct Queue {
+    work: Work,
     order: VecDeque<Task>,
     waiting: HashSet<Task>,
 }
 
 impl Queue {
     fn push(&mut self, task: Task) {
-        if self.order.len() < MAX_TASKS && self.waiting.insert(task) {
+        if task.work() == self.work && self.order.len() < MAX_TASKS && self.waiting.insert(task) {
             self.order.push_back(task);
         }
     }
 
     fn sweep(&mut self) {
-        self.push(Task::SWEEP);
+        self.push(Task::Sweep(FIRST_FOLDER));
+        self.push(Task::FileSweep(FIRST_FOLDER));
         self.push(Task::EmailSweep(0, MailboxId(0)));
     }
 
@@ -89,10 +108,12 @@ impl Queue {
             match changes.try_recv() {
                 Ok(Change::Folder { group, mailbox, folder }) => {
                     self.push(Task::Folder(FolderAddress { group, mailbox, folder }));
+                    self.push(Task::Files(FolderAddress { group, mailbox, folder }));
                     self.push(Task::Emails(group, mailbox));
                 }
                 Ok(Change::FolderList { group, mailbox }) => {
                     self.push(Task::Mailbox(FolderAddress { group, mailbox, folder: FolderId(0) }));
+                    self.push(Task::MailboxFiles(FolderAddress { group, mailbox, folder: FolderId(0) }));
                     self.push(Task::Emails(group, mailbox));
                 }
                 Ok(Change::Group { .. }) => self.sweep(),
@@ -123,7 +144,12 @@ impl Queue {
 }
 
 impl Task {
-    const SWEEP: Self = Self::Sweep(FolderAddress { group: 0, mailbox: MailboxId(0), folder: FolderId(0) });
+    fn work(self) -> Work {
+        match self {
+            Self::Files(_) | Self::MailboxFiles(_) | Self::FileSweep(_) => Work::Files,
+            _ => Work::Messages,
+        }
+    }
 
     /// Does one step, and returns what is left to do.
     fn step(self, store: &Store) -> Result<Option<Self>, StoreError> {
@@ -139,6 +165,18 @@ impl Task {
                 let is_done = is_done(store.maintain_email_index(group, mailbox))?;
                 return Ok(Some(Self::EmailSweep(group, MailboxId(mailbox.0 + u64::from(is_done)))));
             }
+            Self::Files(address) => return Ok(store.index_files(address)?.then_some(self)),
+            Self::MailboxFiles(from) => return Ok(index_mailbox_files(store, from)?.map(Self::MailboxFiles)),
+            Self::FileSweep(from) => {
+                let Some((group, mailbox)) = store.next_email_index((from.group, from.mailbox))? else {
+                    return Ok(None);
+                };
+                let first = FolderAddress { group, mailbox, ..FIRST_FOLDER };
+                let next = FolderAddress { mailbox: MailboxId(mailbox.0 + 1), ..first };
+                return Ok(Some(Self::FileSweep(
+                    index_mailbox_files(store, first.max(from))?.unwrap_or(next),
+                )));
+            }
             Self::Sweep(from) => (store.next_indexed_folder(from)?, Self::Sweep),
             Self::Mailbox(from) => {
                 let is_same =
@@ -150,6 +188,13 @@ impl Task {
         let is_done = is_done(store.maintain_search_index(found))?;
         Ok(Some(resume(FolderAddress { folder: FolderId(found.folder.0 + u64::from(is_done)), ..found })))
     }
+}
+
+/// Does one step in a mailbox's first folder from this one on, and returns where the next step starts.
+fn index_mailbox_files(store: &Store, from: FolderAddress) -> Result<Option<FolderAddress>, StoreError> {
+    let Some(folder) = store.next_filled_folder(from)? else { return Ok(None) };
+    let is_done = is_done(store.index_files(FolderAddress { folder, ..from }))?;
+    Ok(Some(FolderAddress { folder: FolderId(folder.0 + u64::from(is_done)), ..from }))
 }
 
 /// Whether a sweep moves on after this step. A remote miss must not end the sweep.
@@ -171,8 +216,16 @@ async fn wait_for_change(changes: &Receiver<Change>) {
 
 /// Runs until `stop` is cancelled.
 pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
+    tokio::join!(
+        run_queue(Work::Messages, &store, &disk, &stop),
+        run_queue(Work::Files, &store, &disk, &stop)
+    );
+}
+
+async fn run_queue(work: Work, store: &Store, disk: &Disk, stop: &CancellationToken) {
     let (mut changes, mut room) = (store.subscribe(), disk.changes());
-    let (mut queue, mut credit) = (Queue::default(), 0.0);
+    let (mut queue, mut credit) = (Queue { work, ..Queue::default() }, 0.0);
+    let busy_share = if work == Work::Files { BUSY_FILES_SHARE } else { BUSY_SHARE };
     let mut sweeps = SweepSchedule { next: Instant::now(), interval: SWEEP_INTERVAL };
     while stop.run_until_cancelled(poll_pause(TICK_INTERVAL)).await.is_some() {
         let is_paused = disk.is_nearly_full();
@@ -192,12 +245,13 @@ pub async fn run(store: Store, disk: Arc<Disk>, stop: CancellationToken) {
             }
             continue;
         }
-        let share = if is_busy { BUSY_SHARE } else { IDLE_SHARE };
+        let share = if is_busy { busy_share } else { IDLE_SHARE };
         credit = MAX_CREDIT.min(credit + TICK_INTERVAL.as_secs_f64() * share);
         if credit <= 0.0 || queue.order.is_empty() {
             continue;
         }
-        let (store, mut tasks) = (store.clone(), std::mem::take(&mut queue));
+        let (store, mut tasks) =
+            (store.clone(), std::mem::replace(&mut queue, Queue { work, ..Queue::default() }));
         match tokio::task::spawn_blocking(move || (tasks.work(&store, credit), tasks)).await {
             Ok((took, tasks)) => (credit, queue) = (credit - took, tasks),
             Err(error) => tracing::error!(%error, "background indexing failed"),

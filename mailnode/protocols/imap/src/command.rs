@@ -311,7 +311,7 @@ pub struct Search {
     pub uid: bool,
     /// RFC 4731; None: the plain SEARCH answer.
     pub results: Option<SearchReturn>,
-    /// Anything but UTF-8 and US-ASCII: the command is refused with BADCHARSET.
+    /// With an unknown charset, the command is refused with BADCHARSET.
     pub charset_known: bool,
     /// What to look for.
     pub key: SearchKey,

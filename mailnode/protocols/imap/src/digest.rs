@@ -4,7 +4,7 @@
 use crate::{envelope, fetch::SHORT_MESSAGE, layout::Layout, mime, ordering, response::Out, structure};
 
 /// Goes up when the octets of a digest change for the same message.
-pub const DIGEST_VERSION: u8 = 2;
+pub const DIGEST_VERSION: u8 = 3;
 /// Octets of a message that mostly hold its header.
 const HEADER_PREFIX: u32 = 16 * 1024;
 /// [`Digest::Header`] is cut after this many octets.
@@ -100,10 +100,11 @@ impl Digest {
     /// Computes it. `whole`: whether these are all octets of the message; None: they are not enough.
     pub fn compute(self, octets: &[u8], whole: bool) -> Option<Vec<u8>> {
         let mut out = Out::default();
+        let decoded = || header(octets, whole).map(quorumail_text::header_in_utf8);
         match self {
             Self::Envelope => envelope::write(&mut out, header(octets, whole)?),
-            Self::SortKeys => return header(octets, whole).map(ordering::sort_digest),
-            Self::ThreadKeys => return header(octets, whole).map(ordering::thread_digest),
+            Self::SortKeys => return decoded().map(|header| ordering::sort_digest(&header)),
+            Self::ThreadKeys => return decoded().map(|header| ordering::thread_digest(&header)),
             Self::Header => {
                 return header(octets, whole).map(|header| header[..header.len().min(MAX_HEADER)].to_vec());
             }

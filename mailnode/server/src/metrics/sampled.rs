@@ -59,6 +59,7 @@ impl Sources {
         sample_memory(&mut text, self.groups.memory());
         maintenance::sample_corruption(&mut text, &self.scrub, &self.repairer);
         maintenance::sample_search(&mut text, &self.groups.store);
+        crate::attachments::sample(&mut text);
         admin::sample_backups(&mut text, &self.backups);
         maintenance::sample_archive(&mut text, &self.archiver);
         access::sample_consensus(&mut text, &self.groups);

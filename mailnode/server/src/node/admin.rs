@@ -32,6 +32,7 @@ use quorumail_admin::{
     retained::RetainedMailService,
     rules::RulesService,
     salvage::SalvageService,
+    search_index::SearchIndexService,
     sharing::SharingService,
     sign_in::SignInService,
     skips::SkipService,
@@ -134,6 +135,7 @@ fn router(
         .add_service(ListDigestService::server(Arc::clone(&services.lists)))
         .add_service(ProblemService::server(shared.config.node(), groups(), Arc::clone(&shared.internal_tls)))
         .add_service(GrowthService::server(groups()))
+        .add_service(SearchIndexService::server(groups().store.clone()))
         .add_service(SkipService::server(groups()))
         .add_service(RenameService::server(groups()))
         .add_service(ExtensionService::server(groups()))

@@ -128,6 +128,9 @@ async fn start_groups(
     };
     let store = opener.open(&mut recovered).await?;
     store.digest_with(Arc::new(ImapDigests));
+    if let Some(reader) = crate::attachments::ChildReader::new(budget.plan()) {
+        store.read_files_with(Box::new(reader));
+    }
     let machine = Arc::new(Machine { store: store.clone(), note_level });
     standby::load(standby, (&journal, &mut recovered, &store), &settings, tls).await?;
     recovery::prepare(&shared.recovery, (&journal, &mut recovered, &store)).await?;

@@ -35,5 +35,7 @@ pub const FORK_UIDS_LEVEL: u32 = PLACEMENT_LEVEL;
 pub const OUTCOMES_LEVEL: u32 = PLACEMENT_LEVEL;
 /// From this level on, removed names are recorded.
 pub const REMOVALS_LEVEL: u32 = PLACEMENT_LEVEL;
+/// The format level from which a message joins the thread of any reference that its mailbox remembers.
+pub const REFERENCES_LEVEL: u32 = PLACEMENT_LEVEL;
 /// The levels that this version reads and writes.
 pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=PLACEMENT_LEVEL;

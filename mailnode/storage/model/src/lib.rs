@@ -84,8 +84,8 @@ pub use legacy::COMMAND_FORMAT;
 pub use legacy_route::LegacyRoute;
 pub use levels::{
     ACCOUNTS_LEVEL, COMPRESSION_LEVEL, FORK_UIDS_LEVEL, FORWARDING_LEVEL, GROUPS_LEVEL, HISTORY_LEVEL,
-    KNOWN_LEVELS, MAILBOX_DATA_LEVEL, OUTCOMES_LEVEL, PLACEMENT_LEVEL, REMOVALS_LEVEL, RESTORING_LEVEL,
-    RETIRING_LEVEL, TAGGED_LEVEL,
+    KNOWN_LEVELS, MAILBOX_DATA_LEVEL, OUTCOMES_LEVEL, PLACEMENT_LEVEL, REFERENCES_LEVEL, REMOVALS_LEVEL,
+    RESTORING_LEVEL, RETIRING_LEVEL, TAGGED_LEVEL,
 };
 pub use limits::{
     BOUNCE_MEMORY_MILLIS, MAX_APPENDED, MAX_DKIM_KEYS, MAX_EXPANDED, MAX_EXPANDING_POSTS, MAX_FORWARDED_TO,
@@ -133,5 +133,5 @@ pub use security::{
 pub use shared_body::{ContentHash, SharedBody};
 pub use sharing::{AclChange, AclEntry, MAX_ACL_ENTRIES, MAX_FOLDER_ACL_ENTRIES, Share, StoredAcl};
 pub use takeover::TakeOverStep;
-pub use threads::ReplyLink;
+pub use threads::{MAX_REFERENCES, References, ReplyLink};
 pub use uids::FolderUids;

@@ -381,7 +381,7 @@ impl Proposal {
             return None;
         }
         if level >= ACCOUNTS_LEVEL {
-            let mut head = tagged::encode_proposal(self);
+            let mut head = tagged::encode_proposal(self, level);
             if level >= HISTORY_LEVEL {
                 tagged::append_proposer(&mut head, self.proposer);
             }
@@ -396,7 +396,7 @@ impl Proposal {
     pub fn encode_compressed(&self, level: u32) -> Option<Bytes> {
         let stored = (level >= COMPRESSION_LEVEL).then(|| compression::compress(&self.body)).flatten();
         let Some(stored) = stored else { return self.encode_at(level) };
-        let mut head = tagged::encode_proposal(self);
+        let mut head = tagged::encode_proposal(self, level);
         tagged::append_proposer(&mut head, self.proposer);
         tagged::append_plain_len(&mut head, u32::try_from(self.body.len()).ok()?);
         Some(command::frame(command::tagged_format(level), &head, &stored))
@@ -451,6 +451,16 @@ mod tests {
             assert_eq!(Proposal::decode(&bytes).unwrap(), proposal);
             assert_eq!(Command::level(&bytes), if level < TAGGED_LEVEL { 1 } else { level });
         }
+    }
+
+    #[test]
+    fn references_and_first_messages_are_encoded_only_from_their_level_on() {
+        let reply = ReplyLink { references: [3, 4].into_iter().collect(), ..ReplyLink::new(1, 2) };
+        let replies = vec![reply, ReplyLink::first(5)];
+        let linked = Proposal { replies, ..proposal(Op::OpenMailbox(MailboxId(3)).into()) };
+        let at = |level| Proposal::decode(&linked.encode_at(level).unwrap()).unwrap().replies;
+        assert_eq!(at(crate::REFERENCES_LEVEL), linked.replies);
+        assert_eq!(at(crate::REFERENCES_LEVEL - 1), [ReplyLink::new(1, 2)]);
     }
 
     #[test]

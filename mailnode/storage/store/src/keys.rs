@@ -26,6 +26,8 @@ pub(crate) const ROOT_RECEIVED: u8 = 9;
 pub(crate) const ROOT_HASHED: u8 = 10;
 /// Key in [`ROOT`] of the highest kept segment that a table has referred to (`presence.rs`).
 pub(crate) const ROOT_LAST_KEPT: u8 = 11;
+/// Key in [`ROOT`] that exists while the full-text index of cold mail is rebuilt (`search/rebuild.rs`).
+pub(crate) const ROOT_SEARCH_REBUILD: u8 = 12;
 
 /// The tags of a folder's keys besides its own record and its messages. All these keys start with mailbox and folder.
 pub(crate) const OF_FOLDER: [u8; 12] = [

@@ -84,13 +84,16 @@ pub use lineage::takeover::{Succession, TakeoverState};
 pub use mailboxes::flags::max_keywords;
 pub use mailboxes::folders::INBOX_NUMBER;
 pub use mailboxes::restore::MAX_SOURCE_UID;
-pub use mailboxes::threads::reply_link;
+pub use mailboxes::threads::{reply_link, thread_link};
 pub use mailboxes::vault::MAX_KEPT_MESSAGES;
 pub use moves::{MovePage, MoveQuery, MoveReply};
 pub use quorumail_model::*;
 pub use quorumail_text::Indicators;
 pub use search::copies::{CopyPage, CopyPlace, CopyQuery, FoundCopy, meets_criteria};
-pub use search::{FolderAddress, SearchQuery, SearchTotals};
+pub use search::{
+    FileHits, FileQuery, FileReader, FileText, FolderAddress, MAX_FILE_TEXT, SearchGaps, SearchQuery,
+    SearchTotals,
+};
 pub use store::{Change, LogCommand, STATE_FORMAT, Store};
 pub use verification::capture::{Capture, MarkWatch};
 pub use verification::state_digest::{StateDifference, StateDigest};

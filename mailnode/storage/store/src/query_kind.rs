@@ -5,8 +5,8 @@
 use bytes::Bytes;
 
 use crate::{
-    Base, BodyQuery, CopyQuery, DigestRowsQuery, MoveQuery, OriginQuery, OutcomeQuery, Query, Reply,
-    SearchQuery, Store, StoreError, database::records, emails::EmailQuery,
+    Base, BodyQuery, CopyQuery, DigestRowsQuery, FileQuery, MoveQuery, OriginQuery, OutcomeQuery, Query,
+    Reply, SearchQuery, Store, StoreError, database::records, emails::EmailQuery,
 };
 
 macro_rules! query_kinds {
@@ -35,6 +35,7 @@ query_kinds! {
     Search = 140,
     DigestRows = 141,
     Copies = 142,
+    Files = 143,
     Emails = 160,
     ProvisionalEmails = 161,
     Move = 180,
@@ -77,6 +78,7 @@ impl Store {
                 let answer = || self.search_or_miss(group, &query).map(SearchQuery::encode_reply);
                 self.answer_if_served(group, query.mailbox, answer)
             }
+            QueryKind::Files => self.search_files(group, &FileQuery::decode(query)?),
             QueryKind::Copies => {
                 let query = CopyQuery::decode(query)?;
                 self.answer_if_served(group, query.mailbox, || self.find_copies(group, &query))

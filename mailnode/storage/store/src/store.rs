@@ -322,6 +322,21 @@ impl Store {
         Ok(reply)
     }
 
+    /// Replaces the digests of a message that has been read anyway.
+    pub(crate) fn renew_digests(
+        &self,
+        seen: &SnapshotView<'_>,
+        address: crate::FolderAddress,
+        uid: crate::Uid,
+        octets: &[u8],
+    ) -> Result<(), StoreError> {
+        let Some((group, digests)) = self.known_group(address.group).zip(self.0.digests.get()) else {
+            return Ok(());
+        };
+        let fresh = crate::derived::digests::compute_all(&**digests, uid, octets);
+        self.keep_digests(&group, seen, (address.mailbox, address.folder), fresh)
+    }
+
     /// Stores the digests of the messages that still exist. Commands wait meanwhile, so that no digest outlives its
     /// message.
     fn keep_digests(

@@ -24,13 +24,19 @@ const PIECE_BYTES: usize = 256 << 10;
 /// The size of a blob's content, and a response body that holds `slot` until it has been sent.
 pub(super) async fn open(account: &Account, blob: Blob, slot: Slot) -> Result<(usize, Body), Problem> {
     let memory = Arc::clone(account.jmap.memory());
-    let (range, encoding, size) = match (&blob.part, &blob.place) {
-        (None, _) => (0..blob.stored_size, String::new(), blob.stored_size()),
+    let part = match (&blob.part, &blob.place) {
         (Some(id), Some(_)) if !id.contains('-') => {
-            let part = part_of(account, &blob, id).await?.ok_or_else(Problem::not_found)?;
+            Some(part_of(account, &blob, id).await?.ok_or_else(Problem::not_found)?)
+        }
+        _ => None,
+    };
+    let (range, encoding, size) = match (&blob.part, part) {
+        (None, _) => (0..blob.stored_size, String::new(), blob.stored_size()),
+        (_, Some(part)) if !part.encoding.contains("uue") => {
             (part.body.start as u32..part.body.end as u32, part.encoding, part.size)
         }
-        // The offsets of a part in an upload or in an attached message are not stored.
+        // The offsets of a part in an upload or in an attached message are not stored, and an older structure has the
+        // encoded size of a uuencoded part.
         (Some(_), _) => {
             let _loading = memory.load(blob.stored_size(), 3).await?;
             let content = blob.load().await?.ok_or_else(Problem::not_found)?;

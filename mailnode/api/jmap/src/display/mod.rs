@@ -5,6 +5,8 @@
 
 mod authentication;
 mod domains;
+#[cfg(test)]
+mod found_as_shown;
 mod receipt;
 mod render;
 mod report;

@@ -10,7 +10,7 @@ use quorumail_access::{
 };
 use quorumail_memory::Reservation;
 use quorumail_message::headers::header_section;
-use quorumail_store::{Flags, Timestamp, Uid, reply_link};
+use quorumail_store::{Flags, Timestamp, Uid, thread_link};
 use quorumail_text::{content_hash, email_id_of, thread_id};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -277,7 +277,7 @@ impl<'a> Target<'a> {
             self.add_stepwise(&raw, flags, dates[unused]).await?;
         }
         // The store may have joined a reply to another thread than its header names.
-        if reply_link(&raw).is_some()
+        if thread_link(&raw).is_some_and(|link| !link.is_first)
             && let Ok(Some(email)) = stored::find(account, &ids[unused]).await
         {
             thread = email.thread_id;

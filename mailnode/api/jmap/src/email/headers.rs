@@ -4,10 +4,10 @@
 
 use icu_normalizer::ComposingNormalizerBorrowed;
 use mail_builder::headers::{Header as _, address, message_id::MessageId, text::Text, url::URL};
-use mail_parser::{HeaderValue, parsers::MessageStream};
+use mail_parser::parsers::MessageStream;
 use quorumail_compose::one_line;
 use quorumail_message::mime;
-use quorumail_text::decode_header;
+use quorumail_text::{People, decode_header, header_in_utf8, people};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -69,13 +69,17 @@ pub(crate) struct HeaderProperty {
     pub(crate) field: String,
     form: Form,
     all: bool,
+    /// Whether it is a shorthand, which has the addresses of all fields of its name.
+    is_shorthand: bool,
 }
 
 impl HeaderProperty {
     /// `None` unless it is a header property of an Email in a form that its field may have.
     pub(crate) fn of_email(property: &str) -> Option<Self> {
         match SHORTHANDS.iter().find(|(name, ..)| *name == property) {
-            Some(&(_, field, form)) => Some(Self { field: field.to_owned(), form, all: false }),
+            Some(&(_, field, form)) => {
+                Some(Self { field: field.to_owned(), form, all: false, is_shorthand: true })
+            }
             None => Self::of_part(property),
         }
     }
@@ -97,13 +101,21 @@ impl HeaderProperty {
         };
         let is_name =
             (1..=MAX_ATOM_BYTES).contains(&field.len()) && field.bytes().all(|byte| byte.is_ascii_graphic());
-        (is_name && form.suits(field)).then(|| Self { field: field.to_owned(), form, all })
+        (is_name && form.suits(field)).then(|| Self {
+            field: field.to_owned(),
+            form,
+            all,
+            is_shorthand: false,
+        })
     }
 
     /// The value in a header: of the last such field, or of all.
     pub(crate) fn read(&self, header: &[u8]) -> Value {
-        let values = raw_values(header, &self.field);
-        if self.all {
+        let header = if self.form == Form::Raw { header.into() } else { header_in_utf8(header) };
+        let mut values = raw_values(&header, &self.field).peekable();
+        if self.is_shorthand && self.form == Form::Addresses {
+            values.peek().map_or(Value::Null, |_| bounded(addresses(&header, &self.field)))
+        } else if self.all {
             bounded(values.map(|raw| self.form.read(raw)))
         } else {
             values.last().map_or(Value::Null, |raw| self.form.read(raw))
@@ -215,12 +227,15 @@ fn list_start(raw: &[u8]) -> &[u8] {
 
 /// The addresses in all fields of this name.
 pub(crate) fn addresses(header: &[u8], field: &str) -> Vec<NamedAddress> {
-    raw_values(header, field).flat_map(groups).flat_map(|group| group.addresses).collect()
+    people(header, field).into_iter().flat_map(|people| group(people).addresses).collect()
 }
 
 /// The subject, or an empty string.
 pub(crate) fn subject(header: &[u8]) -> String {
-    raw_values(header, "Subject").last().map(|raw| clean(&decode_header(raw))).unwrap_or_default()
+    raw_values(&header_in_utf8(header), "Subject")
+        .last()
+        .map(|raw| clean(&decode_header(raw)))
+        .unwrap_or_default()
 }
 
 /// The time of the most recent Received field, in Unix seconds.
@@ -252,33 +267,20 @@ fn raw_value(whole: &[u8]) -> &[u8] {
 }
 
 /// RFC 8621 4.1.2.2: without control characters, in NFC.
-fn clean(text: &str) -> String {
+pub(super) fn clean(text: &str) -> String {
     let text = text.replace(|c: char| c.is_control() && c != '\t', "");
     if text.is_ascii() { text } else { ComposingNormalizerBorrowed::new_nfc().normalize(&text).into_owned() }
 }
 
 fn groups(raw: &[u8]) -> Vec<Group> {
-    // The parser needs the line end, and UTF-8 where old programs wrote Latin-1.
-    let line = format!("{}\n", quorumail_text::decode_charset(None, raw));
-    let name = |name: Option<&str>| name.map(|name| clean(name.trim())).filter(|name| !name.is_empty());
-    let convert = |list: &[mail_parser::Addr<'_>]| -> Vec<NamedAddress> {
-        let one = |found: &mail_parser::Addr<'_>| NamedAddress {
-            name: name(found.name.as_deref()),
-            email: found.address.as_deref().unwrap_or_default().replace(char::is_control, ""),
-        };
-        list.iter().map(one).collect()
-    };
-    let parsed = MessageStream::new(line.as_bytes()).parse_address();
-    match parsed {
-        HeaderValue::Address(mail_parser::Address::List(list)) => {
-            vec![Group { name: None, addresses: convert(&list) }]
-        }
-        HeaderValue::Address(mail_parser::Address::Group(groups)) => groups
-            .iter()
-            .map(|group| Group { name: name(group.name.as_deref()), addresses: convert(&group.addresses) })
-            .collect(),
-        _ => Vec::new(),
-    }
+    People::of_fields([&[b"To:", raw].concat()[..]]).into_iter().map(group).collect()
+}
+
+fn group(people: People) -> Group {
+    let name = |name: &str| Some(clean(name.trim())).filter(|name| !name.is_empty());
+    let members = people.members.into_iter();
+    let addresses = members.map(|person| NamedAddress { name: name(&person.name), email: person.address });
+    Group { name: people.group.as_deref().and_then(name), addresses: addresses.collect() }
 }
 
 fn date(raw: &[u8]) -> Option<mail_parser::DateTime> {

@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_huge_header_takes_bounded_memory() {
-        let header = format!("To: {}\r\n{}", "a@b,".repeat(10_000), "a:\r\n".repeat(10_000));
+        let header = format!("To: {0}\r\nCc: {0}\r\n{1}", "a@b,".repeat(10_000), "a:\r\n".repeat(10_000));
         let structure = Structure::of(MESSAGE);
         let source =
             Source { blob_id: "M1", header: header.as_bytes(), preview: "", structure: &structure, raw: b"" };
@@ -355,8 +355,8 @@ mod tests {
             assert!(memory_of(&object[name]) < 3 << 20, "{name}");
         }
         let forms = ["asAddresses", "asAddresses:all", "asGroupedAddresses", "asGroupedAddresses:all"];
-        let spellings =
-            ["to", "To", "tO", "TO"].map(|field| forms.map(|form| format!("header:{field}:{form}")));
+        let spellings = ["to", "To", "tO", "TO", "cc", "Cc"]
+            .map(|field| forms.map(|form| format!("header:{field}:{form}")));
         let mut many: Vec<String> = spellings.concat();
         many.push("headers".to_owned());
         assert_eq!(render(many).unwrap_err().kind, "requestTooLarge");

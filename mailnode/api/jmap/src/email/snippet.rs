@@ -1,9 +1,13 @@
 //! SearchSnippet/get: the subject and a passage of the text, as escaped HTML with the search terms marked. RFC 8621 5.
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
 
-use mail_parser::decoders::html::html_to_text;
 use quorumail_access::{emails::search_terms, mailbox::MailboxError};
+use quorumail_message::headers::header_section;
+use quorumail_text::{Scope, TextKey, read_pieces, unwrapped};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -17,7 +21,6 @@ use crate::{
     contacts::searchable,
     error::MethodError,
     limits::MAX_OBJECTS_IN_GET,
-    parts::Structure,
 };
 
 /// RFC 8621 5.
@@ -29,6 +32,8 @@ const CONTEXT_BYTES: usize = 50;
 const SOURCE_BYTES: usize = 256 << 10;
 /// Bytes of one condition that are used.
 const MAX_TEXT_BYTES: usize = 1024;
+/// Bytes of a preview that the name of a file may take.
+const MAX_NAME_BYTES: usize = 100;
 const MAX_TERMS: usize = 32;
 const MARK_BYTES: usize = "<mark></mark>".len();
 
@@ -59,6 +64,7 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
     let (_, emails) = stored::locate(&account, &ids).await?;
     let (mut list, mut not_found) = (Vec::new(), Vec::new());
     let mut reads_bodies = !(terms.subject.is_empty() && terms.body.is_empty());
+    let keys: Vec<_> = terms.body.iter().map(|term| TextKey::new(Scope::Body, term)).collect();
     for (id, email) in ids.into_iter().zip(emails) {
         let Some(email) = email else {
             not_found.push(id);
@@ -81,6 +87,12 @@ pub(crate) async fn get(call: &mut Call<'_>, args: Args) -> MethodResult {
             let (raw, terms) = (raw.unwrap_or_default(), Arc::clone(&terms));
             (subject, preview) = blocking(move || snippet(&raw, &terms)).await?;
         }
+        let has_file = preview.is_none() && email.has_attachment && !keys.is_empty();
+        if let Some(place) = email.places.first().filter(|_| has_file)
+            && let Ok(Some(file)) = account.mailbox.file_passage(place, &keys).await
+        {
+            preview = in_file(&file.name, &file.text, &terms.body);
+        }
         list.push(json!({"emailId": id, "subject": subject, "preview": preview}));
     }
     Ok(
@@ -95,7 +107,7 @@ impl Terms {
             let of = |name: &str| words(condition.get(name).and_then(Value::as_str).unwrap_or_default());
             Ok(Self {
                 subject: [of("text"), of("subject")].concat(),
-                body: [of("text"), of("body")].concat(),
+                body: [of("text"), of("body"), of("attachmentName")].concat(),
             })
         })?;
         let (mut all, mut open) = (Self::default(), vec![(filter, true)]);
@@ -126,23 +138,43 @@ fn words(text: &str) -> Vec<String> {
 }
 
 fn snippet(raw: &[u8], terms: &Terms) -> (Option<String>, Option<String>) {
-    let structure = Structure::of(raw);
-    let subject = headers::subject(&raw[structure.root.header.clone()]);
-    let in_subject = matches(&subject, &terms.subject);
-    let bodies = structure.bodies();
-    let mut parts =
-        bodies.text.iter().chain(&bodies.html).filter(|part| part.media_type.starts_with("text/"));
-    let preview = parts.find_map(|part| {
-        terms.body.first()?;
-        let text = part.text(raw);
-        let text = if part.media_type == "text/html" { html_to_text(&text) } else { text };
-        passage(&text.split_whitespace().collect::<Vec<_>>().join(" "), &terms.body)
+    let subject = headers::subject(header_section(raw));
+    let (in_subject, mut in_any_file) = (matches(&subject, &terms.subject), None);
+    let in_body = read_pieces(raw, |piece| {
+        if terms.body.is_empty() {
+            return ControlFlow::Break(None);
+        }
+        let visible = piece.visible(usize::MAX).unwrap_or_default();
+        let text = format!("{} {}", visible.text, visible.extras);
+        match piece.file_name().filter(|_| !(piece.is_message && piece.is_body())) {
+            Some(name) => in_any_file = in_any_file.take().or_else(|| in_file(&name, &text, &terms.body)),
+            None => {
+                if let Some(found) = passage(&text, &terms.body, MAX_PREVIEW_BYTES) {
+                    return ControlFlow::Break(Some(found));
+                }
+            }
+        }
+        ControlFlow::Continue(())
     });
-    ((!in_subject.is_empty()).then(|| marked(&subject, 0, &in_subject, MAX_SUBJECT_BYTES)), preview)
+    let subject = (!in_subject.is_empty()).then(|| marked(&subject, 0, &in_subject, MAX_SUBJECT_BYTES));
+    (subject, in_body.flatten().or(in_any_file))
 }
 
-/// The text around the first match.
-fn passage(text: &str, terms: &[String]) -> Option<String> {
+/// The name of a file that matches, and the passage of its text if that does.
+fn in_file(name: &str, text: &str, terms: &[String]) -> Option<String> {
+    let name = headers::clean(name);
+    let in_name = matches(&name, terms);
+    let label = marked(&name, 0, &in_name, MAX_NAME_BYTES);
+    match passage(text, terms, MAX_PREVIEW_BYTES - label.len() - ": ".len()) {
+        Some(passage) if label.is_empty() => Some(passage),
+        Some(passage) => Some(format!("{label}: {passage}")),
+        None => (!in_name.is_empty()).then_some(label),
+    }
+}
+
+/// The text around the first match, in at most `limit` bytes.
+fn passage(text: &str, terms: &[String], limit: usize) -> Option<String> {
+    let text = &headers::clean(unwrapped(&text.replace('\u{a0}', " ")).trim());
     let found = matches(text, terms);
     let first = found.first()?.start;
     let mut start = text.ceil_char_boundary(first.saturating_sub(CONTEXT_BYTES));
@@ -150,10 +182,7 @@ fn passage(text: &str, terms: &[String]) -> Option<String> {
         start += text[start..first].find(' ').map_or(0, |space| space + 1);
     }
     // Escaping can make the context six times as long.
-    [start, first]
-        .map(|start| marked(text, start, &found, MAX_PREVIEW_BYTES))
-        .into_iter()
-        .find(|html| html.contains('<'))
+    [start, first].map(|start| marked(text, start, &found, limit)).into_iter().find(|html| html.contains('<'))
 }
 
 /// Where the terms occur, ascending by start.
@@ -237,7 +266,18 @@ mod tests {
         let (subject, preview) =
             of("Subject: García\r\n\r\nCafe\u{301} Garcia", &json!({"text": "garcía cafe"}));
         assert_eq!(subject.unwrap(), "<mark>García</mark>");
-        assert_eq!(preview.unwrap(), "<mark>Cafe\u{301}</mark> <mark>Garcia</mark>");
+        assert_eq!(preview.unwrap(), "<mark>Café</mark> <mark>Garcia</mark>");
+    }
+
+    #[test]
+    fn a_match_in_a_file_names_the_file() {
+        let message = "Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\nContent-Type: text/html\r\n\r\n\
+            <p align=center>See&nbsp;<b>this</b>\r\n--b\r\nContent-Type: text/csv; name=<a>.csv\r\n\r\ncenter,1\r\n--b--";
+        assert_eq!(
+            of(message, &json!({"text": "center"})).1.unwrap(),
+            "&lt;a&gt;.csv: <mark>center</mark>,1"
+        );
+        assert_eq!(of(message, &json!({"text": "\"see this\""})).1.unwrap(), "<mark>See this</mark>");
     }
 
     #[test]

@@ -55,15 +55,14 @@ pub(crate) async fn email_query(call: &mut Call<'_>, args: Args) -> MethodResult
         .map(|id| Kind::Email.parse(&call.resolve(id)).ok_or(EmailsError::AnchorNotFound));
     let anchor = anchor.transpose()?;
     let position = if anchor.is_some() { args.anchor_offset } else { args.position };
-    let (state, page) =
-        emails.query(search, &texts, Window { position, anchor, limit: args.limit() as u32 }).await?;
-    Ok(args.response(
-        &state,
-        true,
-        page.position as usize,
-        &format_all(Kind::Email, page.ids),
-        page.total as usize,
-    ))
+    let window = Window { position, anchor, limit: args.limit() as u32 };
+    let (state, page, gaps) = emails.query_with_gaps(search, &texts, window).await?;
+    let ids = format_all(Kind::Email, page.ids);
+    let mut response = args.response(&state, true, page.position as usize, &ids, page.total as usize);
+    if gaps != quorumail_store::SearchGaps::default() {
+        response["incomplete"] = json!({"pendingAttachments": gaps.unread, "outdatedIndex": gaps.outdated});
+    }
+    Ok(response)
 }
 
 /// Email/queryChanges.

@@ -140,4 +140,5 @@ export interface QueryResponse {
   ids: Id[];
   position: number;
   total?: number;
+  incomplete?: { pendingAttachments: number; outdatedIndex: number };
 }

@@ -45,6 +45,8 @@ export class MessageList {
   state = "";
   /** @type {unknown} why the last fetch failed */
   error = null;
+  /** @type {QueryResponse["incomplete"]} the messages that a search could not look at completely */
+  incomplete = undefined;
   /** @type {Map<Id, SearchSnippet>} */
   snippets = new Map();
 
@@ -185,7 +187,8 @@ export class MessageList {
    * @param {QueryResponse} result
    * @param {boolean} replaces
    */
-  #adopt(position, { ids, total = 0, queryState }, replaces) {
+  #adopt(position, { ids, total = 0, queryState, incomplete }, replaces) {
+    this.incomplete = incomplete;
     const unchanged = queryState === this.state && total === this.total;
     if (replaces) {
       Object.assign(this, { start: Math.min(position, total), ids, total, state: queryState });

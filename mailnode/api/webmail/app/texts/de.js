@@ -578,6 +578,9 @@ export default {
   "search.filename": "Name eines Anhangs",
   "search.from": "Absender",
   "search.label": "E-Mails durchsuchen",
+  "search.outdated": "Einige ältere E-Mails sind noch nicht neu indexiert. "
+    + "Ihre Anhänge werden nicht durchsucht, und manche Wörter können fehlen.",
+  "search.pendingFiles": "Einige Anhänge sind noch nicht indexiert. Eine spätere Suche schließt sie ein.",
   "search.nothing": "Keine Nachrichten gefunden",
   "search.nothingHint": "in:anywhere sucht auch in Papierkorb und Spam.",
   "search.or": "Einer von zwei Begriffen",

@@ -573,6 +573,9 @@ export default {
   "search.filename": "Nombre de un adjunto",
   "search.from": "Remitente",
   "search.label": "Buscar correo",
+  "search.outdated": "Algunos correos antiguos aún no se han reindexado. "
+    + "No se busca en sus adjuntos y pueden faltar palabras.",
+  "search.pendingFiles": "Algunos adjuntos aún no se han indexado. Vuelva a buscar más tarde para incluirlos.",
   "search.nothing": "No se encontraron mensajes",
   "search.nothingHint": "in:anywhere busca también en Papelera y Spam.",
   "search.or": "Uno de dos términos",

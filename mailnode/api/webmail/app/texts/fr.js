@@ -574,6 +574,9 @@ export default {
   "search.filename": "Nom d’une pièce jointe",
   "search.from": "Expéditeur",
   "search.label": "Rechercher",
+  "search.outdated": "Certains anciens messages ne sont pas encore réindexés. "
+    + "Leurs pièces jointes sont ignorées et des mots peuvent manquer.",
+  "search.pendingFiles": "Certaines pièces jointes ne sont pas encore indexées. Relancez la recherche plus tard.",
   "search.nothing": "Aucun message trouvé",
   "search.nothingHint": "in:anywhere cherche aussi dans Corbeille et Indésirables.",
   "search.or": "L’un de deux termes",

@@ -129,6 +129,9 @@ export default {
   "search.label": "Search mail",
   "search.clear": "Clear search",
   "search.results": "Search results",
+  "search.outdated": "Some older mail has not been indexed again yet. "
+    + "Its attachments are not searched, and some words may be missed.",
+  "search.pendingFiles": "Some attachments have not been indexed yet. Search again later to include them.",
   "search.nothing": "No messages found",
   "search.nothingHint": "Add in:anywhere to search Trash and Junk too.",
   "search.from": "Sender",

@@ -71,6 +71,8 @@ export function ListPane() {
         label: t("list.menu"),
         items: [{ label: t("list.showUnread"), icon: "unread", run: showUnread }, ...folderMenu(folder)],
       })),
+    list?.incomplete && h("p", { class: "list-note", role: "status" },
+      t(list.incomplete.outdatedIndex > 0 ? "search.outdated" : "search.pendingFiles")),
     content());
 }
 

@@ -339,7 +339,8 @@ impl Run<'_> {
             "text" if self.rule.find_attachment.is_some() => {
                 body::with_attached_subjects(message).iter().map(|text| single_spaced(text)).collect()
             }
-            kind => body::content(message, &key.1, kind == "text"),
+            "text" => body::with_joined_lines(message),
+            _ => body::content(message, &key.1, false),
         };
         let parts: Rc<[String]> = comparator.fold_all(&parts, &mut self.budget)?.into();
         if self.bodies.len() < MAX_CACHED_BODIES {

@@ -46,7 +46,11 @@ impl Mailbox {
         Ok(DigestRows::from_reply(&self.query_index((located.group, located.mailbox), query.encode()).await?))
     }
 
-    async fn query_index(&self, home: (GroupId, MailboxId), query: Bytes) -> Result<Bytes, MailboxError> {
+    pub(super) async fn query_index(
+        &self,
+        home: (GroupId, MailboxId),
+        query: Bytes,
+    ) -> Result<Bytes, MailboxError> {
         let (_, reply) = self.groups.query_mailbox(home, query, READ_TIMEOUT).await.map_err(|error| {
             tracing::warn!(group = home.0.0, %error, "a search could not be completed");
             MailboxError::Unavailable

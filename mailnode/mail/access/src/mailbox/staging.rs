@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use quorumail_store::{
     Applied, Flags, MAILBOX_DATA_LEVEL, MAX_APPENDED, MessageKey, Op, ReplyLink, Rights, StagedMessage,
-    Timestamp, Uid, UidValidity, UploadId, reply_link,
+    Timestamp, Uid, UidValidity, UploadId, thread_link,
 };
 
 use super::{FolderKey, Mailbox, MailboxError, WRITE_TIMEOUT, command_error, place::Place, unexpected};
@@ -98,7 +98,7 @@ impl<'a> AppendTransaction<'a> {
                 flags: self.place.rights.permitted(flags),
                 internal_date,
             });
-            self.replies.extend(reply_link(&body));
+            self.replies.extend(thread_link(&body));
             uploads.push(mailbox.propose_in(group, Op::Chunk { upload, number: 0 }, body));
         }
         let uploaded =

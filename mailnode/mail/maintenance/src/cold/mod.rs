@@ -1,13 +1,14 @@
 //! Cold storage, and the work that it shares with other clusters: indexing large mailboxes ahead, advancing the base,
 //! and loading a base's indexes after a recovery. ADR 46.
 //!
-//! Every step can be repeated, so none of these tasks keeps durable state of its own. Copy-back is in [`crate::remote`].
+//! Every step can be repeated, so none of these tasks keeps its progress. Copy-back is in [`crate::remote`].
 
 mod base;
 mod derived;
 mod dropping;
 mod indexing;
 mod pass;
+mod rebuild;
 pub(crate) mod throttle;
 
 use std::{sync::Arc, time::Duration};
@@ -60,6 +61,7 @@ pub fn start(
     });
     tokio::spawn(stop.clone().run_until_cancelled_owned(derived::run(Arc::clone(&context))));
     tokio::spawn(stop.clone().run_until_cancelled_owned(base::run(Arc::clone(&context), cluster.to_owned())));
+    tokio::spawn(stop.clone().run_until_cancelled_owned(rebuild::run(Arc::clone(&context))));
     tokio::spawn(stop.clone().run_until_cancelled_owned(pass::run(context)));
 }
 

@@ -1,7 +1,6 @@
 //! Turns a mailbox's out-of-office setting into the `vacation` action that sends it.
 
 use mail_builder::mime::MimePart;
-use mail_parser::decoders::html::html_to_text;
 use quorumail_access::auto_reply::OutOfOffice;
 use quorumail_sieve::vacation::Vacation;
 
@@ -12,7 +11,7 @@ pub(super) fn vacation(setting: &OutOfOffice) -> Vacation {
     let OutOfOffice { start, subject, text, html, .. } = setting;
     let text = match (text.trim(), html.trim()) {
         ("", "") => DEFAULT_TEXT.to_owned(),
-        ("", html) => html_to_text(html),
+        ("", html) => quorumail_text::plain_text(html).trim().to_owned(),
         _ => text.clone(),
     };
     // Another absence is announced again, even with the same text.

@@ -29,11 +29,13 @@ pub(super) struct Lexer<'a> {
     delimited_at: Option<usize>,
     /// Whether folder names are UTF-8 instead of modified UTF-7.
     pub(super) utf8: bool,
+    /// That of the texts of a search, if it is not UTF-8.
+    pub(super) charset: Option<String>,
 }
 
 impl<'a> Lexer<'a> {
     pub(super) fn new(frame: &'a Bytes) -> Self {
-        Self { frame, at: 0, delimited_at: None, utf8: false }
+        Self { frame, at: 0, delimited_at: None, utf8: false, charset: None }
     }
 
     pub(super) fn peek(&self) -> Option<u8> {

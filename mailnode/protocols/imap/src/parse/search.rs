@@ -40,7 +40,10 @@ pub(super) fn search(lexer: &mut Lexer<'_>, uid: bool) -> Parsed<Command> {
 /// Reads the name of a charset, and returns whether it is supported.
 pub(super) fn charset(lexer: &mut Lexer<'_>) -> Parsed<bool> {
     let name = lexer.text()?;
-    Ok(["UTF-8", "US-ASCII", "ASCII"].iter().any(|known| name.eq_ignore_ascii_case(known)))
+    let is_known = !name.is_empty() && quorumail_text::is_known_charset(&name);
+    let is_utf8 = ["UTF-8", "US-ASCII", "ASCII"].iter().any(|known| name.eq_ignore_ascii_case(known));
+    lexer.charset = (!is_utf8).then_some(name);
+    Ok(is_known)
 }
 
 /// The list that follows RETURN.
@@ -278,7 +281,8 @@ fn day(lexer: &mut Lexer<'_>) -> Parsed<Day> {
 
 fn needle(lexer: &mut Lexer<'_>) -> Parsed<String> {
     lexer.space()?;
-    Ok(lexer.text()?.to_lowercase())
+    let Some(charset) = lexer.charset.clone() else { return Ok(lexer.text()?.to_lowercase()) };
+    Ok(quorumail_text::decode_charset(Some(&charset), &lexer.astring()?).to_lowercase())
 }
 
 /// RFC 7162 3.1.5: an entry name and type may stand before the number; there is one MODSEQ for all flags.

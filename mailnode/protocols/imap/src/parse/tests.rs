@@ -150,6 +150,7 @@ fn search_reads_nested_keys_and_bounds_their_depth() {
             SearchKey::Since(31)
         ])
     );
+    assert_eq!(key("t SEARCH CHARSET utf-7 TEXT K+APY-ln"), key("t SEARCH TEXT {5}\r\nKöln"));
     assert!(matches!(read("t SEARCH CHARSET x-y TEXT {1}\r\n\u{fc}"), Err(_) | Ok(Command::Search(_))));
     assert!(read(&format!("t SEARCH {}ALL", "NOT ".repeat(MAX_NESTING + 2))).is_err());
     assert!(read(&format!("t SEARCH {}ALL{}", "(".repeat(10_000), ")".repeat(10_000))).is_err());

@@ -331,7 +331,7 @@ async fn search_finds_by_list_and_by_text() {
         client.ok("UID SEARCH RETURN (MIN MAX COUNT) NOT SEEN").await[0].split_once(' ').unwrap().1,
         "ESEARCH (TAG \"t26\") UID MIN 1 MAX 19 COUNT 10"
     );
-    assert!(client.refused("SEARCH CHARSET KOI8-R TEXT x").await.starts_with("NO [BADCHARSET"));
+    assert!(client.refused("SEARCH CHARSET KLINGON TEXT x").await.starts_with("NO [BADCHARSET"));
 }
 
 #[tokio::test]

@@ -114,6 +114,16 @@ impl<T: Value + Ord> Field for BTreeSet<T> {
     }
 }
 
+impl Field for crate::References {
+    fn put(&self, tag: u32, out: &mut Vec<u8>) {
+        put_repeated(self.as_slice().iter(), tag, out);
+    }
+
+    fn get(fields: &Fields<'_>, tag: u32) -> Result<Self, CommandError> {
+        Vec::<u128>::get(fields, tag).map(Self::from_iter)
+    }
+}
+
 /// Wrapped in a message, because an absent list (all messages) must differ from an empty one (no message).
 impl Field for Option<Vec<Uid>> {
     fn put(&self, tag: u32, out: &mut Vec<u8>) {

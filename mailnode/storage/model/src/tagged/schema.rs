@@ -206,7 +206,7 @@ messages! {
     MessageKey { 1 => folder, 2 => uid }
     HashedBody { 1 => id, 2 => hash }
     ReservedId { 1 => address, 2 => id }
-    ReplyLink { 1 => own, 2 => ancestor }
+    ReplyLink { 1 => own, 2 => ancestor, 3 => references, 4 => is_first }
     SharedBody { 1 => hash, 2 => len, 3 => upload, 4 => chunks }
     UploadedMessage { 1 => upload, 2 => source, 3 => flags, 4 => internal_date }
     FolderSource { 1 => uid_validity, 2 => uid_next, 3 => highest_mod_seq, 4 => keep }
@@ -580,6 +580,7 @@ pub(crate) fn decode_head(head: &[u8], body: Bytes) -> Result<Command, CommandEr
 /// Like [`encode_head`], and the same bytes for an [`Operation::Base`] without replies.
 pub(crate) fn encode_proposal(
     Proposal { id, at, operation, body: _, replies, proposer: _ }: &Proposal,
+    level: u32,
 ) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
     id.put(ID, &mut out);
@@ -588,7 +589,7 @@ pub(crate) fn encode_proposal(
         Operation::Base(op) => op.put(OP, &mut out),
         other => other.put(OPERATION, &mut out),
     }
-    replies.put(REPLIES, &mut out);
+    replies.iter().filter_map(|link| link.at_level(level)).collect::<Vec<_>>().put(REPLIES, &mut out);
     out
 }
 

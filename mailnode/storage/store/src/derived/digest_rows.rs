@@ -83,10 +83,10 @@ impl Store {
             if reply.len() < MAX_REPLY_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
         if let Some(kind) = kind {
-            let version = kinds.version();
+            let versions = digests::usable(&**kinds);
             lookup(&view, &digests::prefix(mailbox, folder, kinds.family(kind)), uids, |_, value| {
-                let found =
-                    digests::entries(value.unwrap_or_default(), version).find(|entry| entry.0 == kind);
+                let found = digests::entries(value.unwrap_or_default(), versions.clone())
+                    .find(|entry| entry.0 == kind);
                 Ok(found.map_or(ControlFlow::Break(()), |(_, digest)| add(digest)))
             })?;
         } else {

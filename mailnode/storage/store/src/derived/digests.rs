@@ -5,7 +5,7 @@
 //! fingerprint. They are removed with their message. Kinds that are read together form a family, which has one value
 //! for each message and its own range of keys, so a read touches only the families that it asks for.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::{ControlFlow, Range, RangeInclusive};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -35,6 +35,10 @@ pub(crate) static LARGE_READS: Mutex<()> = Mutex::new(());
 pub trait Digests: Send + Sync {
     /// Must be raised when a kind's bytes change; digests of another version are recomputed.
     fn version(&self) -> u8;
+    /// Digests from this version on are less exact but still usable. They are kept for a body that is remote.
+    fn oldest_version(&self) -> u8 {
+        self.version()
+    }
     /// How many leading octets suffice for most messages; `None` if the whole message is needed.
     fn prefix(&self, kind: u8) -> Option<u32>;
     /// The digest of a message, or of its first octets when not `whole`. `None` if these octets are not enough, or
@@ -91,16 +95,35 @@ pub(crate) fn key(mailbox: MailboxId, folder: FolderId, family: u8, uid: Uid) ->
     key
 }
 
-/// The kinds and digests in a value: a version, then a list. Nothing of another version.
-pub(crate) fn entries(value: &[u8], version: u8) -> impl Iterator<Item = (u8, &[u8])> {
-    let list =
-        postcard::take_from_bytes::<(u8, usize)>(value).ok().filter(|((found, _), _)| *found == version);
+/// The kinds and digests in a value: a version, then a list. Nothing of other versions.
+pub(crate) fn entries(value: &[u8], versions: RangeInclusive<u8>) -> impl Iterator<Item = (u8, &[u8])> {
+    let list = postcard::take_from_bytes::<(u8, usize)>(value)
+        .ok()
+        .filter(|((found, _), _)| versions.contains(found));
     let mut rest = list.map(|(_, rest)| rest).unwrap_or_default();
     std::iter::from_fn(move || {
         let (entry, after) = postcard::take_from_bytes::<(u8, &[u8])>(rest).ok()?;
         rest = after;
         Some(entry)
     })
+}
+
+/// The versions that are usable.
+pub(crate) fn usable(digests: &dyn Digests) -> RangeInclusive<u8> {
+    digests.oldest_version()..=digests.version()
+}
+
+/// All digests of a message.
+pub(crate) fn compute_all(digests: &dyn Digests, uid: Uid, octets: &[u8]) -> Vec<Fresh> {
+    let kinds = digests.all_kinds();
+    let of_family = |family: u8| {
+        let kinds = kinds.iter().filter(|kind| digests.family(**kind).min(FAMILIES - 1) == family);
+        let all: Vec<_> =
+            kinds.filter_map(|&kind| Some((kind, digests.digest(kind, octets, true)?))).collect();
+        let value = records::encode(&(digests.version(), &all));
+        (!all.is_empty() && value.len() <= MAX_STORED_BYTES).then_some(Fresh { uid, family, value })
+    };
+    (0..FAMILIES).filter_map(of_family).collect()
 }
 
 /// Whether a value should replace a stored one: it is of another version, or holds more.
@@ -176,6 +199,8 @@ pub(crate) struct Answering<'a> {
     loaded: Vec<u8>,
     /// By family and position of the message: where its value lies in `loaded`.
     values: [Vec<Range<usize>>; FAMILIES as usize],
+    /// The oldest version that counts for the current message.
+    oldest: u8,
     /// Octets that may still be read.
     pub(crate) left: u64,
     pub(crate) fresh: Vec<Fresh>,
@@ -188,6 +213,7 @@ impl<'a> Answering<'a> {
             kinds,
             loaded: Vec::new(),
             values: Default::default(),
+            oldest: digests.version(),
             left: READ_AT_ONCE,
             fresh: Vec::new(),
         }
@@ -212,7 +238,7 @@ impl<'a> Answering<'a> {
     ) -> Result<Option<Bytes>, StoreError> {
         let Some(kind) = self.digests.header() else { return Ok(None) };
         let Some(value) = view.get(&key(mailbox, folder, self.family(kind), uid))? else { return Ok(None) };
-        let header = entries(&value, self.digests.version())
+        let header = entries(&value, usable(self.digests))
             .find(|(have, header)| *have == kind && quorumail_message::mime::header_end(header).is_some());
         Ok(header.map(|(_, header)| Bytes::copy_from_slice(header)))
     }
@@ -245,9 +271,25 @@ impl<'a> Answering<'a> {
         Ok(())
     }
 
+    fn value(&self, family: u8, position: usize) -> &[u8] {
+        &self.loaded[self.values[usize::from(family)].get(position).cloned().unwrap_or_default()]
+    }
+
     fn kept(&self, family: u8, position: usize) -> impl Iterator<Item = (u8, &[u8])> {
-        let range = self.values[usize::from(family)].get(position).cloned().unwrap_or_default();
-        entries(&self.loaded[range], self.digests.version())
+        entries(self.value(family, position), self.oldest..=self.digests.version())
+    }
+
+    /// To be called before [`Answering::of`]. Older digests of a message count only if its body `is_remote`.
+    pub(crate) fn choose_versions(
+        &mut self,
+        position: usize,
+        is_remote: impl FnOnce() -> Result<bool, StoreError>,
+    ) -> Result<(), StoreError> {
+        let current = self.digests.version();
+        let has_older =
+            (0..FAMILIES).any(|family| self.value(family, position).first().is_some_and(|v| *v < current));
+        self.oldest = if has_older && is_remote()? { self.digests.oldest_version() } else { current };
+        Ok(())
     }
 
     fn find(&self, kind: u8, position: usize) -> Option<&[u8]> {
@@ -302,10 +344,14 @@ impl<'a> Answering<'a> {
             if all.is_empty() {
                 continue;
             }
+            let gained = all.len();
             all.extend(
                 self.kept(family, position).map(|(kind, digest)| (kind, Bytes::copy_from_slice(digest))),
             );
-            let value = records::encode(&(self.digests.version(), all));
+            // A value is as old as its oldest digest.
+            let version =
+                if all.len() > gained { self.value(family, position)[0] } else { self.digests.version() };
+            let value = records::encode(&(version, all));
             if value.len() <= MAX_STORED_BYTES {
                 self.fresh.push(Fresh { uid, family, value });
             }

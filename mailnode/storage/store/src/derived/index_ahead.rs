@@ -105,7 +105,7 @@ impl Store {
         };
         let address = FolderAddress { folder: folder.id, ..from };
         let step = match (self.digest_ahead(&view, address, &folder, scope)?, scope) {
-            (IndexStep::Done, IndexScope::Complete(up_to)) => self.index_text_ahead(address, up_to)?,
+            (IndexStep::Done, IndexScope::Complete(up_to)) => self.index_words_ahead(address, up_to)?,
             (IndexStep::Done, IndexScope::Listing) if self.maintain_search_index(address)? => {
                 IndexStep::Continue(folder.id)
             }
@@ -225,7 +225,7 @@ impl Store {
 }
 
 /// The mailbox's first folder with messages, from this one on.
-fn next_folder(view: &impl View, from: FolderAddress) -> Result<Option<Folder>, StoreError> {
+pub(crate) fn next_folder(view: &impl View, from: FolderAddress) -> Result<Option<Folder>, StoreError> {
     let (prefix, mut found) = (keys::mailbox(keys::FOLDER, from.mailbox), None);
     view.scan(&prefix, &keys::folder(keys::FOLDER, from.mailbox, from.folder), &mut |key, value| {
         let folder = Folder { id: derived::folder_of(key)?.1, state: records::decode(value)? };

@@ -1,9 +1,10 @@
-//! Keeps a reply in its thread when it does not name the thread's first message. RFC 8621 3, RFC 8474 5.2.
+//! Keeps a reply in its thread when its oldest reference is not the thread's first message. RFC 8621 3, RFC 8474 5.2.
 //!
-//! A THREADID is the hash of the oldest ancestor that a message names. A mailbox remembers the threads of its recent
-//! replies. If a new message's ancestor is one of those, a *join* assigns the message to that thread. This is decided
-//! once, on arrival, because a THREADID must not change. Both tables are mailbox data, so they are moved and purged
-//! with the mailbox, and the joins are restored with it.
+//! A THREADID is the hash of the oldest ancestor that a message names. A mailbox remembers its recent first messages,
+//! and the threads of its recent replies. If the oldest of a new message's references that it remembers has another
+//! thread, a *join* assigns the message to that thread. This is decided once, on arrival, because a THREADID must not
+//! change. These tables are mailbox data, so they are moved and purged with the mailbox, and the joins are restored
+//! with it.
 //!
 //! A reply that the mailbox does not remember can be joined when it arrives again, and the join then covers its earlier
 //! copies too. Joins are numbered, so that an email index can apply them to the emails that it already has.
@@ -13,7 +14,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::{
-    ACCOUNTS_LEVEL, MailboxId, RecordCommit, ReplyLink, StoreError, Timestamp,
+    ACCOUNTS_LEVEL, MAX_REFERENCES, MailboxId, RecordCommit, ReplyLink, StoreError, Timestamp,
     database::{
         records,
         txn::{Txn, View},
@@ -28,6 +29,9 @@ use crate::{
 const BUCKETS: u128 = 4096;
 /// Replies in a bucket. The oldest is dropped first.
 const BUCKET_REPLIES: usize = 16;
+/// The same for first messages. Most mail is one, so they take only eight bytes each.
+const FIRST_BUCKETS: u128 = 512;
+const BUCKET_FIRSTS: usize = 32;
 /// Joins of one mailbox. Further messages are threaded by their header alone.
 const MAX_JOINS: u32 = 100_000;
 /// A message with a longer header is never joined.
@@ -38,20 +42,38 @@ const JOIN_COUNT_KEY: &str = "state/thread/joins";
 /// Pairs of a reply and its thread, oldest first.
 type Bucket = Vec<(u128, u128)>;
 
-/// The link for [`Proposal::replies`](crate::Proposal::replies), if the message is a reply.
+/// The link for [`Proposal::replies`](crate::Proposal::replies), if the message has an id or is a reply.
+pub fn thread_link(message: &[u8]) -> Option<ReplyLink> {
+    let start = &message[..message.len().min(MAX_HEADER_BYTES as usize)];
+    let (own, references) = quorumail_text::thread_references(start, MAX_REFERENCES)?;
+    let own = number(&own)?;
+    if references.is_empty() {
+        return Some(ReplyLink::first(own));
+    }
+    // A THREADID ignores malformed references, so such a reply is its own ancestor.
+    let mut link = reply_link(start).unwrap_or(ReplyLink::new(own, own));
+    let references = references.iter().filter_map(|reference| number(reference));
+    link.references = references.filter(|one| ![link.own, link.ancestor].contains(one)).collect();
+    Some(link)
+}
+
+/// The link of a reply, with only its oldest ancestor.
 pub fn reply_link(message: &[u8]) -> Option<ReplyLink> {
     let (own, ancestor) =
         quorumail_text::reply_ids(&message[..message.len().min(MAX_HEADER_BYTES as usize)])?;
     Some(ReplyLink::new(number(&own)?, number(&ancestor)?))
 }
 
-/// Records the arrival of a reply.
+/// Records the arrival of a message.
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     mailbox: MailboxId,
     link: ReplyLink,
     at: Timestamp,
 ) -> Result<(), StoreError> {
+    if link.is_first {
+        return record_first(txn, mailbox, link.own, at);
+    }
     let mut bucket: Bucket = load(txn, mailbox, &bucket_key(link.own))?.unwrap_or_default();
     if bucket.iter().any(|(reply, _)| *reply == link.own) {
         return Ok(());
@@ -67,11 +89,37 @@ pub(crate) fn record(
     save(txn, mailbox, &bucket_key(link.own), &bucket, at)
 }
 
-/// Joins a reply to the thread of its ancestor if that is a recent reply, and returns the reply's thread.
+fn record_first(txn: &mut Txn<'_>, mailbox: MailboxId, own: u128, at: Timestamp) -> Result<(), StoreError> {
+    let (key, short) = first_entry(own);
+    let mut bucket: Vec<[u8; 8]> = load(txn, mailbox, &key)?.unwrap_or_default();
+    if bucket.contains(&short) {
+        return Ok(());
+    }
+    if bucket.len() >= BUCKET_FIRSTS {
+        bucket.remove(0);
+    }
+    bucket.push(short);
+    save(txn, mailbox, &key, &bucket, at)
+}
+
+/// The thread of a message that the mailbox remembers.
+fn remembered(view: &impl View, mailbox: MailboxId, message: u128) -> Result<Option<u128>, StoreError> {
+    let replies: Bucket = load(view, mailbox, &bucket_key(message))?.unwrap_or_default();
+    if let Some((_, thread)) = replies.into_iter().find(|(reply, _)| *reply == message) {
+        return Ok(Some(thread));
+    }
+    let (key, short) = first_entry(message);
+    let firsts: Vec<[u8; 8]> = load(view, mailbox, &key)?.unwrap_or_default();
+    Ok(firsts.contains(&short).then_some(message))
+}
+
+/// Joins a reply to the thread of the oldest reference that the mailbox remembers, and returns the reply's thread.
 fn join(txn: &mut Txn<'_>, mailbox: MailboxId, link: ReplyLink, at: Timestamp) -> Result<u128, StoreError> {
-    let bucket: Bucket = load(txn, mailbox, &bucket_key(link.ancestor))?.unwrap_or_default();
-    let found = bucket.into_iter().find(|(reply, thread)| *reply == link.ancestor && thread != reply);
-    let Some((_, thread)) = found else { return Ok(link.ancestor) };
+    let mut references = std::iter::once(&link.ancestor).chain(link.references.as_slice());
+    let found = references.find_map(|reference| remembered(txn, mailbox, *reference).transpose());
+    let Some(thread) = found.transpose()?.filter(|thread| *thread != link.ancestor) else {
+        return Ok(link.ancestor);
+    };
     let joins = join_count(txn, mailbox)?;
     if joins >= MAX_JOINS {
         return Ok(link.ancestor);
@@ -103,7 +151,7 @@ pub(crate) fn joined(
     mailbox: MailboxId,
     message: &[u8],
 ) -> Result<Option<ObjectId>, StoreError> {
-    let Some(link) = reply_link(message) else { return Ok(None) };
+    let Some(link) = thread_link(message).filter(|link| !link.is_first) else { return Ok(None) };
     let thread: Option<u128> = load(view, mailbox, &join_key(link))?;
     Ok(thread.map(|thread| ObjectId(thread.to_be_bytes())))
 }
@@ -145,6 +193,11 @@ fn number(thread_id: &str) -> Option<u128> {
 
 fn bucket_key(reply: u128) -> String {
     format!("state/thread/{}", reply % BUCKETS)
+}
+
+/// The key of a first message's bucket, and its entry there.
+fn first_entry(message: u128) -> (String, [u8; 8]) {
+    (format!("state/thread/first/{}", message % FIRST_BUCKETS), ((message >> 64) as u64).to_be_bytes())
 }
 
 fn source_key(join: u32) -> String {

@@ -117,6 +117,7 @@ impl<'a> Gather<'a> {
             Octets::Prefix(_) => read(Some(self.wanted(message)))?,
             Octets::Whole => read(None)?,
         };
+        self.digests.choose_versions(position, || body_table::has_remote_part(view, message.body.id))?;
         let mut digests = self.digests.of(uid, position, message.body.len, &octets, &mut read)?;
         for (digest, is_thread_id) in digests.iter_mut().zip(self.digests.thread_ids()) {
             if is_thread_id {

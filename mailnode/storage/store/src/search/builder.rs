@@ -6,11 +6,15 @@ use std::{
 };
 
 use quorumail_message::mime;
-use quorumail_text::{INDEXED_FIELDS, Searchable, searchable_field, without_accents};
+use quorumail_text::{
+    INDEXED_FIELDS, Searchable, fold, header_in_utf8, is_typographic, search_form, searchable_field,
+};
 
 use super::{
-    pairs,
-    segment::{self, BODY_WORDS, FIRST_FIELD, HEADER_WORDS, Head, MAX_MESSAGES, Page, SECTIONS},
+    FileText, pairs,
+    segment::{
+        self, BODY_WORDS, FIRST_FIELD, HEADER_WORDS, Head, MAX_MESSAGES, Page, REVISION, SECTIONS, Series,
+    },
     signature,
 };
 use crate::{
@@ -42,6 +46,7 @@ type Terms = HashMap<Box<[u8]>, Vec<u16>>;
 
 #[derive(Default)]
 pub(super) struct Builder {
+    series: Series,
     uids: Vec<u32>,
     /// Of each message.
     sizes: Vec<usize>,
@@ -49,11 +54,17 @@ pub(super) struct Builder {
     signatures: BTreeMap<u16, Vec<u8>>,
     pairs: BTreeMap<u16, Vec<u8>>,
     opaque: Vec<u16>,
+    /// The pages of files.
+    files: BTreeMap<u16, Vec<u8>>,
     text: usize,
     read: usize,
 }
 
 impl Builder {
+    pub(super) fn of(series: Series) -> Self {
+        Self { series, ..Self::default() }
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.uids.len() >= MAX_MESSAGES
             || self.text >= MAX_TEXT
@@ -63,10 +74,8 @@ impl Builder {
 
     /// Adds a message with a higher UID than all before; `None` for one that cannot be read.
     pub(super) fn add(&mut self, uid: u32, octets: Option<&[u8]>) {
-        let (message, size) = (self.uids.len() as u16, octets.map_or(0, <[u8]>::len));
-        self.uids.push(uid);
-        self.sizes.push(size);
-        self.read += size;
+        let size = octets.map_or(0, <[u8]>::len);
+        let message = self.start(uid, size);
         let fits =
             |octets: &&[u8]| size <= MAX_MESSAGE_TEXT || Searchable::source_len(octets) <= MAX_MESSAGE_TEXT;
         let Some((octets, fields)) = octets.filter(fits).and_then(|octets| Some((octets, fields(octets)?)))
@@ -79,7 +88,32 @@ impl Builder {
                 add_term(&mut self.sections[FIRST_FIELD + field], line.as_bytes(), message);
             }
         }
-        let Searchable { headers, body } = Searchable::of(octets);
+        self.add_words(message, size, Searchable::of(octets));
+    }
+
+    /// Like [`Builder::add`], for the files of a message of `size` octets.
+    pub(super) fn add_files(&mut self, uid: u32, size: usize, files: &[FileText]) {
+        let message = self.start(uid, size);
+        if !files.is_empty() {
+            self.files.insert(message, FileText::encode(files));
+            let body = files
+                .iter()
+                .flat_map(|file| [&file.name, &file.text])
+                .map(|text| fold(text) + "\n")
+                .collect();
+            self.add_words(message, size, Searchable { headers: String::new(), body });
+        }
+    }
+
+    /// Returns the message's number.
+    fn start(&mut self, uid: u32, size: usize) -> u16 {
+        self.uids.push(uid);
+        self.sizes.push(size);
+        self.read += size;
+        self.uids.len() as u16 - 1
+    }
+
+    fn add_words(&mut self, message: u16, size: usize, Searchable { headers, body }: Searchable) {
         let text = headers.len() + body.len();
         self.text += text;
         if text > MAX_TEXT_AS_TERMS {
@@ -95,6 +129,8 @@ impl Builder {
             let mut previous = None;
             for word in segment::words(text) {
                 add_term(&mut self.sections[section], word, message);
+                typographic_pieces(word)
+                    .for_each(|piece| add_term(&mut self.sections[section], piece, message));
                 if let Some(previous) = previous.replace(word) {
                     adjacent.push(pairs::hash(previous, word));
                 }
@@ -132,6 +168,10 @@ impl Builder {
             self.pairs.clear();
         }
         let pair_pages = put_filters(self.pairs, Page::Pairs, prefix, batch);
+        let with_files = self.files.keys().copied().collect();
+        for (message, page) in self.files {
+            batch.put(segment::page_key(prefix, Page::Files, 0, message.into()), page);
+        }
         let mut uids: roaring::RoaringBitmap = self.uids.into_iter().collect();
         uids.optimize();
         Head {
@@ -144,6 +184,9 @@ impl Builder {
             signature_pages,
             pair_pages,
             has_unaccented_filters: true,
+            revision: REVISION,
+            with_files,
+            series: self.series,
         }
     }
 
@@ -188,9 +231,9 @@ impl Builder {
 
 /// The values of the indexed fields, each with its position in [`INDEXED_FIELDS`]; `None` if they are too long.
 fn fields(octets: &[u8]) -> Option<Vec<(usize, String)>> {
-    let header = &octets[..mime::header_end(octets).unwrap_or(octets.len())];
+    let header = header_in_utf8(&octets[..mime::header_end(octets).unwrap_or(octets.len())]);
     let (mut found, mut len) = (Vec::new(), 0);
-    for (name, whole) in mime::fields(header) {
+    for (name, whole) in mime::fields(&header) {
         if let Some(field) =
             INDEXED_FIELDS.iter().position(|field| name.eq_ignore_ascii_case(field.as_bytes()))
         {
@@ -204,9 +247,19 @@ fn fields(octets: &[u8]) -> Option<Vec<(usize, String)>> {
     Some(found)
 }
 
-/// Adds the pairs that a text has only without its accents.
+/// The words that a word such as `o’brien` is in its search form, if they are several or shorter.
+fn typographic_pieces(word: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let text = (!word.is_ascii()).then(|| str::from_utf8(word).ok()).flatten();
+    let pieces = text
+        .filter(|text| text.contains(is_typographic))
+        .into_iter()
+        .flat_map(|text| text.split(is_typographic));
+    pieces.filter(|piece| !piece.is_empty()).map(str::as_bytes)
+}
+
+/// Adds the pairs that a text has only in its search form.
 fn add_unaccented_pairs(text: &str, adjacent: &mut Vec<u64>) {
-    let Cow::Owned(plain) = without_accents(text) else { return };
+    let Cow::Owned(plain) = search_form(text) else { return };
     let known: HashSet<u64> = adjacent.iter().copied().collect();
     let neighbours = segment::words(&plain).zip(segment::words(&plain).skip(1));
     adjacent.extend(

@@ -12,7 +12,7 @@ use roaring::RoaringBitmap;
 use super::{
     FolderAddress, SearchQuery,
     folder::FolderIndex,
-    segment::{Head, Lookup, Members, Reader},
+    segment::{Head, Lookup, Members},
 };
 use crate::{Store, StoreError};
 
@@ -49,12 +49,17 @@ impl Store {
             if error.is_remote_miss() {
                 return Err(error);
             }
-            tracing::warn!(group, %error, "failed to use a folder's full-text index; discarding it");
-            if let Err(error) = self.discard_search_index(address) {
-                tracing::warn!(group, %error, "failed to discard a folder's full-text index");
-            }
+            self.discard_failed_index(address, &error);
             Ok(undecided())
         })
+    }
+
+    pub(super) fn discard_failed_index(&self, address: FolderAddress, error: &StoreError) {
+        let group = address.group;
+        tracing::warn!(group, %error, "failed to use a folder's full-text index; discarding it");
+        if let Err(error) = self.discard_search_index(address) {
+            tracing::warn!(group, %error, "failed to discard a folder's full-text index");
+        }
     }
 
     fn try_search(&self, address: FolderAddress, query: &SearchQuery) -> Result<TextHits, StoreError> {
@@ -133,7 +138,7 @@ impl Step<'_> {
             self.hits.remaining |= wanted;
             return Ok(());
         }
-        let mut reader = Reader::new(&self.index.view.snapshot, self.index.address, number, head);
+        let mut reader = self.index.reader(number, head);
         // Without the filters, every such search would fetch much of the segment's cold mail.
         reader.skips_filters = head.has_outdated_filters()
             && self.keys.iter().any(|key| key.unaccented_needle().is_some())

@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 use super::{
     FolderAddress,
     builder::Builder,
-    segment::{self, Head, MAX_MESSAGES},
+    segment::{self, Head, MAX_MESSAGES, Reader, Series},
 };
 use crate::{
     Store, StoreError, Uid, UidValidity,
@@ -34,8 +34,10 @@ pub(super) struct FolderIndex<'a> {
     uid_validity: UidValidity,
     /// The UIDs of the folder's messages.
     pub(super) live: RoaringBitmap,
-    /// By number. No two share a UID.
+    /// Those of one series, by number. No two share a UID.
     pub(super) segments: Vec<(u64, Head)>,
+    /// The UIDs in outdated segments of any series.
+    pub(super) outdated: RoaringBitmap,
     /// Segments of another version, UIDVALIDITY or state of the group.
     invalid: Vec<u64>,
     next_number: u64,
@@ -45,6 +47,14 @@ impl<'a> FolderIndex<'a> {
     /// `None` if the folder does not exist on this node, or its mailbox is arriving or has left. To read bodies, enter
     /// the store's readers first; to change segments, take the writer's lock first.
     pub(super) fn open(store: &'a Store, address: FolderAddress) -> Result<Option<Self>, StoreError> {
+        Self::open_series(store, address, Series::Text)
+    }
+
+    pub(super) fn open_series(
+        store: &'a Store,
+        address: FolderAddress,
+        series: Series,
+    ) -> Result<Option<Self>, StoreError> {
         let Some(view) = store.view(address.group)? else { return Ok(None) };
         if !crate::moves::serves(&view, address.mailbox)? {
             return Ok(None);
@@ -58,19 +68,44 @@ impl<'a> FolderIndex<'a> {
         }
         let uid_validity = folder.state.uid_validity;
         let (mut segments, mut invalid, mut next_number) = (Vec::new(), Vec::new(), 0);
-        let prefix = address.prefix(keys::ROOT_SEGMENT);
+        let (prefix, mut outdated) = (address.prefix(keys::ROOT_SEGMENT), RoaringBitmap::new());
         for pair in view.snapshot.range(prefix.clone()..keys::after(&prefix)) {
             let (key, value) = pair?;
             let number = segment::number_of(&key)?;
             match Head::decode(&value)
                 .filter(|head| (head.space, head.uid_validity) == (view.space, uid_validity))
             {
-                Some(head) => segments.push((number, head)),
+                Some(head) => {
+                    if head.is_outdated() {
+                        outdated |= &head.uids;
+                    }
+                    segments.extend((head.series == series).then_some((number, head)));
+                }
                 None => invalid.push(number),
             }
             next_number = number + 1;
         }
-        Ok(Some(Self { store, view, address, uid_validity, live, segments, invalid, next_number }))
+        Ok(Some(Self { store, view, address, uid_validity, live, segments, outdated, invalid, next_number }))
+    }
+
+    /// While it stays the same, a UID means the same message.
+    pub(super) fn identity(&self) -> (u32, UidValidity) {
+        (self.view.space, self.uid_validity)
+    }
+
+    pub(super) fn reader<'s>(&'s self, number: u64, head: &'s Head) -> Reader<'s> {
+        Reader::new(&self.view.snapshot, self.address, number, head)
+    }
+
+    /// Whether a segment has lost more than half of its messages.
+    pub(super) fn is_sparse(&self, head: &Head) -> bool {
+        head.uids.intersection_len(&self.live) * 2 < head.uids.len()
+    }
+
+    /// After a remote miss, has these messages fetched along with it.
+    pub(super) fn read_ahead(&self, uids: impl Iterator<Item = u32>) -> Result<(), StoreError> {
+        let next = uids.filter_map(|uid| Some(self.body(uid).ok()?.id));
+        self.store.reads(self.address.group).read_ahead(&self.view, next, u32::MAX, AHEAD_INDEX_BYTES)
     }
 
     /// The messages that no segment covers.
@@ -110,7 +145,7 @@ impl<'a> FolderIndex<'a> {
     pub(super) fn remove_obsolete(&mut self) -> Result<bool, StoreError> {
         let mut obsolete = std::mem::take(&mut self.invalid);
         for (number, head) in std::mem::take(&mut self.segments) {
-            if head.uids.intersection_len(&self.live) * 2 < head.uids.len() && !self.has_remote(&head.uids)? {
+            if self.is_sparse(&head) && !self.has_remote(&head.uids)? {
                 obsolete.push(number);
             } else {
                 self.segments.push((number, head));
@@ -119,10 +154,10 @@ impl<'a> FolderIndex<'a> {
         self.store.remove_segments(self.address, Some(&obsolete))
     }
 
-    /// Builds one segment with [outdated filters](Head::has_outdated_filters) again, unless its messages would have to
-    /// be fetched. Returns whether there was one.
+    /// Builds one [outdated](Head::is_outdated) segment again, unless its messages would have to be fetched. Returns
+    /// whether there was one.
     pub(super) fn renew(mut self) -> Result<bool, StoreError> {
-        while let Some(position) = self.segments.iter().position(|(_, head)| head.has_outdated_filters()) {
+        while let Some(position) = self.segments.iter().position(|(_, head)| head.is_outdated()) {
             let (number, head) = self.segments.remove(position);
             let uids = &head.uids & &self.live;
             if !uids.is_empty() && !self.has_remote(&uids)? {
@@ -162,13 +197,7 @@ impl<'a> FolderIndex<'a> {
             match self.read(self.body(uid)?) {
                 Err(error) if error.is_remote_miss() && Some(uid) != uids.min() => break,
                 Err(error) if error.is_remote_miss() => {
-                    let next = uids.iter().filter_map(|uid| Some(self.body(uid).ok()?.id));
-                    self.store.reads(self.address.group).read_ahead(
-                        &self.view,
-                        next,
-                        u32::MAX,
-                        AHEAD_INDEX_BYTES,
-                    )?;
+                    self.read_ahead(uids.iter())?;
                     return Err(error);
                 }
                 octets => builder.add(uid, octets?.as_deref()),
@@ -178,21 +207,32 @@ impl<'a> FolderIndex<'a> {
                 break;
             }
         }
-        let mut batch = Batch::default();
-        let prefix = segment::pages_prefix(self.address, self.next_number);
-        let mut head = builder.finish(self.view.space, self.uid_validity, &prefix, &mut batch);
+        let mut batch = self.store.removal(self.address, Some(&merged))?;
+        self.put_segment(builder, is_late, &mut batch);
+        self.commit(batch)
+    }
+
+    /// Adds a segment to a batch. One that `is_late` counts as full.
+    pub(super) fn put_segment(&mut self, builder: Builder, is_late: bool, batch: &mut Batch) {
+        let (mut pages, prefix) = (Batch::default(), segment::pages_prefix(self.address, self.next_number));
+        let mut head = builder.finish(self.view.space, self.uid_validity, &prefix, &mut pages);
         head.is_full |= is_late;
-        batch.put(segment::head_key(self.address, self.next_number), head.encode());
+        pages.put(segment::head_key(self.address, self.next_number), head.encode());
+        self.next_number += 1;
         let bytes =
-            batch.0.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, |value| value.len()));
-        let bytes = bytes.sum::<usize>() as u64;
-        // In this order, so that segments never overlap.
-        self.store.remove_segments(self.address, Some(&merged))?;
+            pages.0.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, |value| value.len()));
+        let state = &self.store.0.search;
+        state.written_bytes.fetch_add(bytes.sum::<usize>() as u64, Relaxed);
+        if head.series == Series::Text {
+            state.indexed_messages.fetch_add(head.uids.len(), Relaxed);
+        }
+        batch.0.extend(pages.0);
+    }
+
+    /// Commits changes to the segments.
+    pub(super) fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         self.store.0.index.commit(batch)?;
         self.store.committed();
-        let state = &self.store.0.search;
-        state.indexed_messages.fetch_add(head.uids.len(), Relaxed);
-        state.written_bytes.fetch_add(bytes, Relaxed);
         Ok(())
     }
 }

@@ -8,19 +8,29 @@
 mod builder;
 pub(crate) mod copies;
 mod evaluate;
+mod file_query;
+mod files;
 mod folder;
 mod pairs;
 mod portable;
 mod query;
+mod rebuild;
 mod segment;
 mod signature;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+};
 
 use parking_lot::Mutex;
 
 use self::folder::FolderIndex;
-pub use self::query::SearchQuery;
+pub use self::{
+    file_query::{FileHits, FileQuery, SearchGaps},
+    files::{FileReader, FileText, MAX_FILE_TEXT},
+    query::SearchQuery,
+};
 pub(crate) use self::{
     portable::{PortableSegment, SegmentImport},
     query::bitmap,
@@ -59,6 +69,11 @@ pub(crate) struct SearchState {
     /// Held while segments are built or removed, which also bounds the memory for building.
     writer: Mutex<()>,
     paused: AtomicBool,
+    file_reader: OnceLock<Box<dyn FileReader>>,
+    /// Held while files are read, so that one is read at a time.
+    reading_files: Mutex<()>,
+    /// Follows [`keys::ROOT_SEARCH_REBUILD`].
+    is_rebuilding: OnceLock<AtomicBool>,
     /// The group of each [`SegmentImport`].
     importing: Mutex<Vec<u32>>,
     indexed_messages: AtomicU64,
@@ -114,12 +129,22 @@ impl Store {
         Ok(true)
     }
 
-    /// Builds one segment of the unindexed messages whose bodies arrived up to a log index, however few they are.
-    pub(crate) fn index_text_ahead(
+    /// Does one step of indexing the text, and then the files, of the messages whose bodies arrived up to a log index.
+    pub(crate) fn index_words_ahead(
         &self,
         address: FolderAddress,
         up_to: u64,
     ) -> Result<IndexStep, StoreError> {
+        let step = self.index_text_ahead(address, up_to)?;
+        let oldest = |index: &FolderIndex<'_>| {
+            index_ahead::first_up_to(&index.view, address, &index.unread(), up_to, segment::MAX_MESSAGES)
+        };
+        let has_more = step == IndexStep::Done && self.index_files_among(address, oldest)?;
+        Ok(if has_more { IndexStep::Continue(address.folder) } else { step })
+    }
+
+    /// Builds one segment of those messages, however few they are, or else renews an outdated one.
+    fn index_text_ahead(&self, address: FolderAddress, up_to: u64) -> Result<IndexStep, StoreError> {
         let _writer = self.0.search.writer.lock();
         if self.is_importing_segments(address.group) {
             return Ok(IndexStep::Postponed);
@@ -130,7 +155,8 @@ impl Store {
         let pending =
             index_ahead::first_up_to(&index.view, address, &index.unindexed(), up_to, segment::MAX_MESSAGES)?;
         if pending.is_empty() {
-            return Ok(IndexStep::Done);
+            let has_renewed = !self.is_indexing_paused() && index.renew()?;
+            return Ok(if has_renewed { IndexStep::Continue(address.folder) } else { IndexStep::Done });
         }
         if self.is_indexing_paused() {
             return Ok(IndexStep::Postponed);
@@ -180,6 +206,16 @@ impl Store {
     /// Removes the given segments or, without any, the folder's first few. Returns whether there were any. The caller
     /// holds the writer's lock.
     fn remove_segments(&self, address: FolderAddress, numbers: Option<&[u64]>) -> Result<bool, StoreError> {
+        let batch = self.removal(address, numbers)?;
+        let has_any = !batch.0.is_empty();
+        if has_any {
+            self.0.index.commit(batch)?;
+        }
+        Ok(has_any)
+    }
+
+    /// The writes of [`Store::remove_segments`].
+    fn removal(&self, address: FolderAddress, numbers: Option<&[u64]>) -> Result<Batch, StoreError> {
         const AT_ONCE: usize = 32;
         let keys_from = |prefix: Vec<u8>| {
             let end = keys::after(&prefix);
@@ -189,9 +225,6 @@ impl Store {
             Some(numbers) => numbers.iter().map(|number| segment::head_key(address, *number)).collect(),
             None => keys_from(address.prefix(keys::ROOT_SEGMENT)).take(AT_ONCE).collect::<Result<_, _>>()?,
         };
-        if heads.is_empty() {
-            return Ok(false);
-        }
         let mut batch = Batch::default();
         for head in heads {
             for page in keys_from(segment::pages_prefix(address, segment::number_of(&head)?)) {
@@ -199,7 +232,6 @@ impl Store {
             }
             batch.remove(head);
         }
-        self.0.index.commit(batch)?;
-        Ok(true)
+        Ok(batch)
     }
 }

@@ -66,7 +66,8 @@ impl SegmentImport {
         };
         let Some(head) = Head::decode(&portable.head).filter(is_usable) else { return Ok(()) };
         let overlaps = |own: Head| {
-            (own.space, own.uid_validity) == (space, uid_validity) && !own.uids.is_disjoint(&head.uids)
+            (own.space, own.uid_validity, own.series) == (space, uid_validity, head.series)
+                && !own.uids.is_disjoint(&head.uids)
         };
         let _writer = self.store.0.search.writer.lock();
         let (heads, mut number) = (address.prefix(keys::ROOT_SEGMENT), 0);
@@ -100,5 +101,5 @@ impl Drop for SegmentImport {
 /// Each page of terms has a page of postings.
 fn page_count(head: &Head) -> u64 {
     let terms: u64 = head.pages.iter().copied().map(u64::from).sum();
-    2 * terms + u64::from(head.signature_pages) + u64::from(head.pair_pages)
+    2 * terms + u64::from(head.signature_pages) + u64::from(head.pair_pages) + head.with_files.len() as u64
 }

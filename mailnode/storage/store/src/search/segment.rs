@@ -5,7 +5,7 @@
 //! into pages. A page of terms is plain text with a line feed around each term, so one substring search finds all terms
 //! that contain a needle; the page of postings beside it is read only on a hit.
 //!
-//! Terms keep their accents. A lookup that ignores accents removes them from the page before it searches it.
+//! Terms keep their accents. A lookup that ignores accents converts the page to its search form before it searches it.
 
 use std::{
     borrow::Cow,
@@ -13,11 +13,11 @@ use std::{
 };
 
 use memchr::memmem::Finder;
-use quorumail_text::{INDEXED_FIELDS, Scope, TextKey, without_accents};
+use quorumail_text::{INDEXED_FIELDS, Scope, TextKey, search_form};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{FolderAddress, pairs, signature};
+use super::{FileText, FolderAddress, pairs, signature};
 use crate::{
     StoreError, UidValidity,
     database::{
@@ -27,8 +27,8 @@ use crate::{
     keys,
 };
 
-/// Raise it when this format or [`quorumail_text::Searchable`] changes; segments of other versions are rebuilt.
-const VERSION: u8 = 1;
+/// Raise it when [`quorumail_text::Searchable`] changes. Segments of a lower one are used until they are rebuilt.
+pub(super) const REVISION: u8 = 1;
 /// Most messages of a segment.
 pub(super) const MAX_MESSAGES: usize = 1024;
 /// Length of a posting list in the form of a bitmap. Shorter ones are gaps in LEB128.
@@ -41,7 +41,8 @@ pub(super) const HEADER_WORDS: usize = 1;
 pub(super) const FIRST_FIELD: usize = 2;
 pub(super) const SECTIONS: usize = FIRST_FIELD + INDEXED_FIELDS.len();
 
-const DAMAGED: StoreError = StoreError::Damaged("a page of the full-text index is missing or malformed");
+pub(super) const DAMAGED: StoreError =
+    StoreError::Damaged("a page of the full-text index is missing or malformed");
 
 /// What a page holds.
 #[derive(Clone, Copy)]
@@ -52,6 +53,18 @@ pub(super) enum Page {
     Signatures = 2,
     /// Likewise with a filter of [pairs]. A message need not have one.
     Pairs = 3,
+    /// The [files](FileText) of one message, under its number.
+    Files = 4,
+}
+
+/// What a segment indexes, and the first byte of its head. A release removes the segments of a byte that it lacks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Series {
+    /// The headers and the text of messages.
+    #[default]
+    Text = 1,
+    /// Their [attached files](super::files), as words of the body.
+    Files = 2,
 }
 
 /// The description of a segment.
@@ -74,18 +87,38 @@ pub(super) struct Head {
     /// fields, where older releases neither write nor read it.
     #[serde(skip)]
     pub(super) has_unaccented_filters: bool,
+    /// This field and the next are stored after that one.
+    #[serde(skip)]
+    pub(super) revision: u8,
+    /// The messages that have a page of [files](Page::Files), ascending.
+    #[serde(skip)]
+    pub(super) with_files: Vec<u16>,
+    #[serde(skip)]
+    pub(super) series: Series,
 }
 
 impl Head {
     pub(super) fn encode(&self) -> Vec<u8> {
-        records::encode(&(VERSION, self, self.has_unaccented_filters))
+        // Older releases remove accents in another way, so they must not trust the filters of a later revision.
+        let for_older = self.has_unaccented_filters && self.revision == 0;
+        records::encode(&(self.series as u8, self, for_older, self.revision, &self.with_files))
     }
 
-    /// `None` if it is of another version or malformed.
+    /// `None` if it is of an unknown series or malformed.
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
-        let (mut head, rest): (Self, _) = postcard::take_from_bytes(value.strip_prefix(&[VERSION])?).ok()?;
-        head.has_unaccented_filters = rest.first() == Some(&1);
+        let (first, value) = value.split_first()?;
+        let series = [Series::Text, Series::Files].into_iter().find(|series| *series as u8 == *first)?;
+        let (head, rest): (Self, _) = postcard::take_from_bytes(value).ok()?;
+        let (revision, with_files) =
+            postcard::from_bytes(rest.get(1..).unwrap_or_default()).unwrap_or_default();
+        let has_unaccented_filters = rest.first() == Some(&1) || revision > 0;
+        let head = Self { has_unaccented_filters, revision, with_files, series, ..head };
         (head.uids.len() <= MAX_MESSAGES as u64).then_some(head)
+    }
+
+    /// Whether an earlier release has read its messages.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.revision < REVISION
     }
 
     /// Whether it has filters that may rule out a message which matches only without its accents.
@@ -320,11 +353,20 @@ impl<'a> Reader<'a> {
         if !lookup.is_exact {
             *uncertain |= std::mem::take(&mut found);
         }
-        // Outdated filters must not rule out what a search with the accents finds.
-        if let Some(typed) = lookup.as_typed.as_deref().filter(|_| self.head.has_outdated_filters()) {
+        // Outdated terms and filters must not rule out what a search for the needle as it was typed finds.
+        if let Some(typed) = lookup.as_typed.as_deref().filter(|_| self.head.is_outdated()) {
             found |= self.find(typed, uncertain)?;
         }
         Ok(found)
+    }
+
+    /// The files of one of its messages.
+    pub(super) fn files(&self, uid: u32) -> Result<Vec<FileText>, StoreError> {
+        let message = self.head.uids.rank(uid).saturating_sub(1) as u16;
+        match self.head.with_files.binary_search(&message) {
+            Ok(_) => FileText::decode(&self.page(Page::Files, 0, message.into())?),
+            Err(_) => Ok(Vec::new()),
+        }
     }
 
     fn page(&self, kind: Page, section: usize, page: u32) -> Result<Value, StoreError> {
@@ -403,7 +445,7 @@ impl<'a> Reader<'a> {
 
 /// Each term of the page keeps its position.
 fn remove_accents(page: &mut Value) -> Result<(), StoreError> {
-    let plain = match without_accents(str::from_utf8(&page[..]).map_err(|_| DAMAGED)?) {
+    let plain = match search_form(str::from_utf8(&page[..]).map_err(|_| DAMAGED)?) {
         Cow::Borrowed(_) => return Ok(()),
         Cow::Owned(plain) => plain.into_bytes(),
     };
@@ -477,9 +519,12 @@ mod tests {
             signature_pages: 1,
             pair_pages: 1,
             has_unaccented_filters: true,
+            revision: 0,
+            with_files: Vec::new(),
+            series: Series::Text,
         };
         assert!(!Head::decode(&head.encode()).unwrap().has_outdated_filters());
-        Head::decode(&records::encode(&(VERSION, &head))).unwrap()
+        Head::decode(&records::encode(&(Series::Text as u8, &head))).unwrap()
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use quorumail_text::without_accents;
+use quorumail_text::search_form;
 
 const GRAM: usize = 4;
 /// A signature takes at most its message's size divided by this.
@@ -16,7 +16,7 @@ pub(super) fn empty(size: usize, word_octets: usize) -> Vec<u8> {
 
 /// Adds the word with and without its accents.
 pub(super) fn insert(signature: &mut [u8], word: &[u8]) {
-    let plain = match str::from_utf8(word).map(without_accents) {
+    let plain = match str::from_utf8(word).map(search_form) {
         Ok(Cow::Owned(plain)) => plain,
         _ => String::new(),
     };

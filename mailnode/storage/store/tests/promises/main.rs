@@ -17,6 +17,7 @@ mod directory;
 mod edits;
 mod email_model;
 mod emails;
+mod file_search;
 mod flag_ranges;
 mod formats;
 mod histories;

@@ -11,7 +11,7 @@ use roaring::RoaringBitmap;
 use crate::world::*;
 
 const FOLDERS: [&str; 2] = ["INBOX", "Archive"];
-const WORDS: [&str; 19] = [
+const WORDS: [&str; 27] = [
     "invoice",
     "voice",
     "in",
@@ -30,6 +30,14 @@ const WORDS: [&str; 19] = [
     "re:",
     "--",
     "ice",
+    "O’Brien",
+    "o'brien",
+    "„2024–05“",
+    "мой",
+    "мои",
+    "산사",
+    "x\u{200c}x",
+    "o´b",
     "  ",
 ];
 

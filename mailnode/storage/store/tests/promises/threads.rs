@@ -7,14 +7,16 @@ use quorumail_store::{emails::*, *};
 use crate::{
     edits::{commit, proposal},
     emails::{append_at, ask, settle, track},
+    levels,
     world::*,
 };
 
 fn deliver(node: &mut Node, own: &str, references: &str) -> ObjectId {
     let body = format!("Message-ID: <{own}>\r\nReferences: {references}\r\n\r\n").into_bytes();
     let mut proposal = proposal(node, append_at("INBOX", &[], 0).into(), &body);
-    proposal.replies.extend(reply_link(&body));
-    commit(node, &proposal).unwrap();
+    proposal.replies.extend(thread_link(&body));
+    let command = proposal.encode_at(REFERENCES_LEVEL).unwrap();
+    levels::commit(node, GROUP, REFERENCES_LEVEL, command).unwrap().unwrap();
     Kind::Email.parse(&quorumail_text::email_id(&body, 0)).unwrap()
 }
 
@@ -44,6 +46,31 @@ fn a_reply_joins_the_thread_of_its_parent_and_no_later_event_changes_a_thread() 
     for replica in [&node, &rebuilt] {
         assert_eq!([a, c, d, e, early].map(|email| thread(replica, email)), expected);
     }
+}
+
+#[test]
+fn a_reply_joins_the_oldest_reference_that_the_mailbox_remembers_and_threads_never_merge() {
+    let mut node = Node::open_on(&MemoryIndex::default(), Arc::default());
+    track(&mut node);
+    let [question, answer, more, other, both, unknown] = [
+        ("question", ""),
+        ("answer", "<ticket> <question>"),
+        ("more", "<ticket> <lost> <answer>"),
+        ("other", ""),
+        ("both", "<other> <question>"),
+        ("unknown", "<elsewhere> <lost>"),
+    ]
+    .map(|(own, references)| deliver(&mut node, own, references));
+
+    let [question, answer, more, other, both, unknown] =
+        [question, answer, more, other, both, unknown].map(|email| thread(&node, email));
+    assert_eq!([answer, more, both], [question, question, other]);
+    for (own, references) in [("bare", "first@x"), ("encoded", "=?utf-8?q?=3Cfirst@x=3E?=")] {
+        let [first, reply] =
+            [("first@x", ""), (own, references)].map(|(own, names)| deliver(&mut node, own, names));
+        assert_eq!(thread(&node, reply), thread(&node, first), "{own}");
+    }
+    assert!(other != question && ![question, other].contains(&unknown));
 }
 
 #[test]

@@ -33,6 +33,7 @@ mod reports;
 mod retained;
 mod review;
 mod salvage;
+mod search_index;
 mod sharing;
 mod sign_in;
 mod skips;

@@ -1,17 +1,9 @@
 //! The text and the files of a message (RFC 2045, RFC 2046, RFC 2183).
-//!
-//! mail-parser decodes only header fields and single parts here. It limits neither the nesting nor the number of parts,
-//! so one message could overflow the stack; `mime::walk` limits both.
 
-use std::borrow::Cow;
+use std::ops::ControlFlow;
 
-use mail_parser::{
-    MessageParser, MimeHeaders as _,
-    decoders::{
-        base64::base64_decode, charsets::map::charset_decoder, quoted_printable::quoted_printable_decode,
-    },
-};
-use quorumail_message::mime::{self, Content, Part};
+use quorumail_message::mime::Content;
+use quorumail_text::{Piece, plain_text, read_pieces};
 
 use super::{Attachment, MAX_TEXT_CHARS, text};
 
@@ -26,98 +18,74 @@ pub(super) struct Body<'a> {
     raw: &'a [u8],
     /// Clean text of limited length.
     pub(super) text: String,
-    files: Vec<(String, Part)>,
+    files: Vec<Attachment>,
 }
 
 impl<'a> Body<'a> {
     pub(super) fn of(raw: &'a [u8]) -> Self {
-        let mut body = Self { raw, text: String::new(), files: Vec::new() };
-        body.text = body.visit(mime::walk(raw));
-        if let Some((end, _)) = body.text.char_indices().nth(MAX_TEXT_CHARS) {
-            body.text.replace_range(end.., SHORTENED);
+        let (mut texts, mut files) = (Vec::new(), Vec::new());
+        // RFC 2046 5.1.4: the plainest alternative comes first, and only the first with text is taken. Each
+        // alternative is noted with the end of the last one.
+        let (mut alternatives, mut skipped) = (Vec::new(), Vec::<std::ops::Range<usize>>::new());
+        read_pieces(raw, |piece| {
+            let start = piece.part.header.start;
+            if let Some(name) = file_name(piece) {
+                files
+                    .extend((files.len() < MAX_FILES).then(|| Attachment::new(&name, piece.content().len())));
+            } else if let Content::Multipart(parts) = &piece.part.content
+                && piece.part.content_type.is("multipart", "alternative")
+                && !(piece.is_forwarded || piece.is_unwrapped || parts.is_empty())
+            {
+                alternatives
+                    .extend(parts.iter().map(|part| (part.header.start..part.body.end, piece.part.body.end)));
+            } else if piece.is_body()
+                && !piece.is_forwarded
+                && (piece.is_unwrapped || !skipped.iter().any(|range| range.contains(&start)))
+                && let Some(text) = text_of(piece)
+            {
+                let own = alternatives.iter().filter(|(own, _)| !piece.is_unwrapped && own.contains(&start));
+                skipped.extend(own.map(|(own, end)| own.end..*end));
+                texts.push(text);
+            }
+            ControlFlow::<()>::Continue(())
+        });
+        let mut text = texts.join("\n\n");
+        if let Some((end, _)) = text.char_indices().nth(MAX_TEXT_CHARS) {
+            text.replace_range(end.., SHORTENED);
         }
-        body
+        Self { raw, text, files }
     }
 
     pub(super) fn attachments(&self) -> Vec<Attachment> {
-        self.files.iter().map(|(name, part)| Attachment::new(name, self.decode(part).len())).collect()
+        self.files.clone()
     }
 
     /// The bytes of the file that [`Self::attachments`] lists at `index`.
     pub(super) fn file(&self, index: usize) -> Option<Vec<u8>> {
-        self.files.get(index).map(|(_, part)| self.decode(part).into_owned())
-    }
-
-    /// Returns the text of a part, and collects its files.
-    fn visit(&mut self, mut part: Part) -> String {
-        match std::mem::replace(&mut part.content, Content::Leaf) {
-            Content::Multipart(children) if !children.is_empty() => {
-                let texts: Vec<String> = children.into_iter().map(|child| self.visit(child)).collect();
-                // RFC 2046 5.1.4: the plainest alternative comes first.
-                let wanted = if part.content_type.is("multipart", "alternative") { 1 } else { usize::MAX };
-                texts
-                    .into_iter()
-                    .filter(|text| !text.is_empty())
-                    .take(wanted)
-                    .collect::<Vec<_>>()
-                    .join("\n\n")
-            }
-            _ => self.visit_leaf(part),
-        }
-    }
-
-    fn visit_leaf(&mut self, part: Part) -> String {
-        let (header, kind) = (self.header(&part), &part.content_type);
-        let fields = MessageParser::new().parse_headers(header);
-        let name = fields.as_ref().and_then(|fields| fields.attachment_name());
-        let is_attached = fields.as_ref().and_then(|fields| fields.content_disposition());
-        let is_attached =
-            name.is_some() || is_attached.is_some_and(|disposition| disposition.is_attachment());
-        // A multipart without parts is malformed, but its content is usually readable.
-        let is_text = kind.is("text", "plain")
-            || kind.is("text", "html")
-            || kind.kind.eq_ignore_ascii_case(b"multipart");
-        if is_text && !is_attached {
-            return self.text_of(&part);
-        }
-        if self.files.len() < MAX_FILES {
-            let unnamed = if kind.is("message", "rfc822") { "message.eml" } else { "" };
-            self.files.push((name.unwrap_or(unnamed).to_owned(), part));
-        }
-        String::new()
-    }
-
-    fn text_of(&self, part: &Part) -> String {
-        let bytes = self.decode(part);
-        let bytes = &bytes[..bytes.len().min(MAX_READ)];
-        // Much mail that claims to be ASCII is UTF-8.
-        let charset =
-            part.content_type.parameter("charset").filter(|name| !name.eq_ignore_ascii_case(b"us-ascii"));
-        let decoded = match charset.and_then(charset_decoder) {
-            Some(decode) => decode(bytes),
-            None => String::from_utf8_lossy(bytes).into_owned(),
-        };
-        text::paragraphs(&if part.content_type.is("text", "html") {
-            text::from_html(&decoded)
-        } else {
-            decoded
+        let mut positions = 0..MAX_FILES;
+        read_pieces(self.raw, |piece| match file_name(piece).and_then(|_| positions.next()) {
+            Some(position) if position == index => ControlFlow::Break(piece.content().into_owned()),
+            _ => ControlFlow::Continue(()),
         })
     }
+}
 
-    fn header(&self, part: &Part) -> &'a [u8] {
-        let header = &self.raw[part.header.clone()];
-        &header[..header.len().min(MAX_READ)]
+/// The name of a part that is listed as a file; may be empty. Tickets store positions in this list, so an attached
+/// message and a wrapper each stay one file.
+fn file_name(piece: &Piece<'_>) -> Option<String> {
+    let is_message = matches!(piece.part.content, Content::Message(_));
+    if piece.is_forwarded || piece.is_unwrapped || !(piece.is_leaf() || is_message) {
+        return None;
     }
+    let unnamed = if piece.part.content_type.is("message", "rfc822") { "message.eml" } else { "" };
+    piece.file_name().or_else(|| (!piece.is_body()).then(|| unnamed.to_owned()))
+}
 
-    /// Content that is not in its declared encoding is returned as it is.
-    fn decode(&self, part: &Part) -> Cow<'a, [u8]> {
-        let encoded = &self.raw[part.body.clone()];
-        let encoding = mime::field(self.header(part), "Content-Transfer-Encoding").unwrap_or_default();
-        let decoded = match encoding.to_ascii_lowercase().as_slice() {
-            b"base64" => base64_decode(encoded),
-            b"quoted-printable" => quoted_printable_decode(encoded),
-            _ => None,
-        };
-        decoded.map_or(Cow::Borrowed(encoded), Cow::Owned)
-    }
+fn text_of(piece: &Piece<'_>) -> Option<String> {
+    let text = if piece.is_html() {
+        plain_text(&piece.source_text(MAX_READ)?)
+    } else {
+        piece.visible(MAX_READ)?.text
+    };
+    Some(text::paragraphs(&text)).filter(|text| !text.is_empty())
 }

@@ -218,7 +218,7 @@ mod tests {
                 "<hr><div><b>Von:</b> Support<br><b>An:</b> Ann<br><b>Betreff:</b> [#7] New</div><p>{body}"
             ),
         ] {
-            let text = text::paragraphs(&text::from_html(&format!("<p>Ja.</p>{quotation}")));
+            let text = text::paragraphs(&quorumail_text::plain_text(&format!("<p>Ja.</p>{quotation}")));
             assert_eq!(without_notice(&text, CONSOLE).as_deref(), Some("Ja."), "{text}");
         }
     }

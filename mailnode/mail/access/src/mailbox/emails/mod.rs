@@ -4,6 +4,7 @@
 //! of the account's partition answers from its email index, which includes everything acknowledged before the call. Below
 //! format level 3 every method fails with [`MailboxError::Unavailable`].
 
+mod files;
 mod search;
 mod text;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorumail_store::{
-    FolderId,
+    FolderId, SearchGaps,
     emails::{Answer, Page, QueryChanges, Request, Search, TextMatches, Window},
 };
 use roaring::RoaringBitmap;
@@ -23,8 +23,19 @@ impl Emails<'_> {
         texts: &[Text],
         window: Window,
     ) -> Result<(String, Page), EmailsError> {
-        match self.search(search, texts, |search| Request::Query(search, window)).await? {
-            (state, Answer::Query(page)) => Ok((state, page)),
+        self.query_with_gaps(search, texts, window).await.map(|(state, page, _)| (state, page))
+    }
+
+    /// Like [`Emails::query`], and counts the messages that could not be searched completely.
+    pub async fn query_with_gaps(
+        &self,
+        search: Search,
+        texts: &[Text],
+        window: Window,
+    ) -> Result<(String, Page, SearchGaps), EmailsError> {
+        let mut gaps = SearchGaps::default();
+        match self.search(search, texts, &mut gaps, |search| Request::Query(search, window)).await? {
+            (state, Answer::Query(page)) => Ok((state, page, gaps)),
             _ => unexpected("Query").map_err(EmailsError::from),
         }
     }
@@ -38,7 +49,7 @@ impl Emails<'_> {
         max: u32,
     ) -> Result<(String, QueryChanges), EmailsError> {
         let request = |search| Request::QueryChanges { search, since: since.to_owned(), max };
-        match self.search(search, texts, request).await? {
+        match self.search(search, texts, &mut SearchGaps::default(), request).await? {
             (state, Answer::QueryChanges(changes)) => Ok((state, changes)),
             _ => unexpected("QueryChanges").map_err(EmailsError::from),
         }
@@ -48,6 +59,7 @@ impl Emails<'_> {
         &self,
         mut search: Search,
         texts: &[Text],
+        gaps: &mut SearchGaps,
         request: impl Fn(Search) -> Request,
     ) -> Result<(String, Answer), EmailsError> {
         if texts.is_empty() {
@@ -58,7 +70,8 @@ impl Emails<'_> {
         let (mut searched, mut rounds) = (BTreeMap::new(), 0);
         loop {
             let found =
-                tokio::time::timeout_at(deadline, self.search_new(&mut search, texts, &mut searched)).await;
+                tokio::time::timeout_at(deadline, self.search_new(&mut search, texts, &mut searched, gaps))
+                    .await;
             let searched_state = found.map_err(|_| MailboxError::Unavailable)??;
             let (state, answer) = self.ask(request(search.clone())).await?;
             rounds += 1;
@@ -74,6 +87,7 @@ impl Emails<'_> {
         search: &mut Search,
         texts: &[Text],
         searched: &mut BTreeMap<FolderId, RoaringBitmap>,
+        gaps: &mut SearchGaps,
     ) -> Result<String, MailboxError> {
         let (state, Answer::Uids(folders)) = self.read(Request::Uids(search.filter.clone())).await? else {
             return unexpected("Uids");
@@ -83,11 +97,12 @@ impl Emails<'_> {
             let new = uids.0 - &*known;
             let Some(key) = self.folder_key(folder).filter(|_| !new.is_empty()) else { continue };
             *known |= &new;
-            let found = match self.mailbox.find_texts(key, texts, new).await {
+            let (found, more) = match self.mailbox.find_texts(key, texts, new).await {
                 // Deleted meanwhile.
                 Err(MailboxError::NonExistent) => continue,
                 other => other?,
             };
+            *gaps += more;
             for (matches, uids) in search.texts.iter_mut().zip(found).filter(|(_, uids)| !uids.is_empty()) {
                 matches.entry(folder).or_default().0 |= uids;
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorumail_message::mime;
-use quorumail_store::{Octets, Uid};
+use quorumail_store::{Octets, SearchGaps, Uid};
 use quorumail_text::{Scope, Searchable, TextHits, TextKey};
 use roaring::RoaringBitmap;
 use serde_json::Value;
@@ -29,6 +29,8 @@ pub type Text = Vec<TextKey>;
 /// Splits what a user searches for into terms, all of which must be found. Words in double or single quotes are one
 /// term, in which a backslash escapes the next character. RFC 8621 4.4.1.
 pub fn search_terms(text: &str) -> Vec<String> {
+    // Phones replace the quotes that a user types.
+    let text = text.replace(['“', '”', '„', '«', '»'], "\"");
     let (mut terms, mut rest) = (Vec::new(), text.trim_start());
     // Once a quote is not closed, no later one is.
     let mut quotes = vec!['"', '\''];
@@ -58,8 +60,32 @@ fn split_phrase(text: &str, quote: char) -> Option<(String, &str)> {
 }
 
 impl Mailbox {
-    /// For each text, the messages among `uids` that have it. A corrupt message has none.
+    /// For each text, the messages among `uids` that have it, themselves or in a file. A corrupt message has none.
     pub(super) async fn find_texts(
+        &self,
+        folder: FolderKey,
+        texts: &[Text],
+        uids: RoaringBitmap,
+    ) -> Result<(Vec<RoaringBitmap>, SearchGaps), MailboxError> {
+        let mut found = self.find_in_messages(folder, texts, uids.clone()).await?;
+        let is_for_files = |key: &&TextKey| key.needs_body() || is_file_name(key);
+        // A key for the text of files covers their names.
+        let key_of =
+            |text: &Text| text.iter().filter(is_for_files).max_by_key(|key| key.needs_body()).cloned();
+        let (owners, keys): (Vec<usize>, Vec<TextKey>) =
+            texts.iter().enumerate().filter_map(|(owner, text)| Some((owner, key_of(text)?))).unzip();
+        if keys.is_empty() {
+            return Ok((found, SearchGaps::default()));
+        }
+        let hits = self.search_files(folder, &keys, uids, false).await?;
+        for (owner, uid) in hits.matching.into_iter().filter_map(|(key, uid)| Some((*owners.get(key)?, uid)))
+        {
+            found[owner].insert(uid);
+        }
+        Ok((found, hits.gaps))
+    }
+
+    async fn find_in_messages(
         &self,
         folder: FolderKey,
         texts: &[Text],
@@ -68,9 +94,7 @@ impl Mailbox {
         // The index holds file names only among all header text, so it gives candidates, which are then checked.
         let (mut all, mut names) = (texts.to_vec(), Vec::new());
         for (owner, text) in all.iter_mut().enumerate() {
-            let is_name =
-                |key: &mut TextKey| matches!(key.scope(), Scope::Field(name) if name == FILE_NAME_FIELD);
-            names.extend(text.extract_if(.., is_name).map(|key| (owner, key)));
+            names.extend(text.extract_if(.., |key| is_file_name(key)).map(|key| (owner, key)));
         }
         all.extend(
             names.iter().map(|(_, key)| vec![TextKey::new(Scope::Text, key.needle()).ignoring_accents()]),
@@ -216,6 +240,10 @@ impl Mailbox {
     }
 }
 
+fn is_file_name(key: &TextKey) -> bool {
+    matches!(key.scope(), Scope::Field(name) if name == FILE_NAME_FIELD)
+}
+
 fn has_file_name(part: &Value, key: &TextKey) -> bool {
     part["name"].as_str().is_some_and(|name| key.is_in(&quorumail_text::fold(name)))
         || part["parts"].as_array().into_iter().flatten().any(|child| has_file_name(child, key))
@@ -236,6 +264,7 @@ mod tests {
     fn quoted_words_are_one_term() {
         assert_eq!(search_terms(r#" a "b c"  'd \' e' don't"#), ["a", "b c", "d ' e", "don't"]);
         assert_eq!(search_terms(r#"'tis "open end"#), ["'tis", "open", "end"]);
+        assert_eq!(search_terms("„a b“ “c d”"), ["a b", "c d"]);
         assert!(search_terms(r#" "" " " "#).is_empty());
     }
 }

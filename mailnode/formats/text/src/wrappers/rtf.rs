@@ -6,18 +6,7 @@ const MAX_DEPTH: usize = 256;
 
 /// Text in a Windows code page.
 pub(super) fn decode(code_page: usize, text: &[u8]) -> String {
-    let charset = match code_page {
-        932 => "shift_jis",
-        936 | 54936 => "gb18030",
-        949 => "euc-kr",
-        950 => "big5",
-        20866 => "koi8-r",
-        50220 => "iso-2022-jp",
-        65001 => "utf-8",
-        28591..=28605 => &format!("iso-8859-{}", code_page - 28590),
-        _ => &format!("windows-{code_page}"),
-    };
-    quorumail_text::decode_charset(Some(charset), text).into_owned()
+    crate::decode_charset(Some(&format!("cp{code_page}")), text).into_owned()
 }
 
 pub(super) fn decompress(data: &[u8]) -> Option<Vec<u8>> {
@@ -46,7 +35,8 @@ struct Group {
     substitutes: i32,
 }
 
-pub(super) fn text(mut rtf: &[u8]) -> String {
+/// The text of an RTF document, or the HTML that it encapsulates.
+pub fn text(mut rtf: &[u8]) -> String {
     let (mut out, mut bytes, mut outer) = (Vec::<u16>::new(), Vec::new(), Vec::new());
     let (mut group, mut code_page, mut to_skip) = (Group { substitutes: 1, ..Group::default() }, 1252, 0);
     while let Some(&next) = rtf.split_off_first()
@@ -66,6 +56,10 @@ pub(super) fn text(mut rtf: &[u8]) -> String {
                 (&[literal @ (b'\\' | b'{' | b'}')], _) => byte = Some(literal),
                 (b"*" | b"fonttbl" | b"colortbl" | b"stylesheet" | b"info" | b"pict", _) => {
                     group.is_skipped = true
+                }
+                // These are displayed, although they are marked as optional.
+                (b"footnote" | b"annotation" | b"shptxt", _) => {
+                    (group.is_skipped, unit) = (false, Some(b' '.into()))
                 }
                 (b"htmltag", _) => (group.is_skipped, group.is_rtf_only) = (false, false),
                 (b"htmlrtf", value) => group.is_rtf_only = value != Some(0),

@@ -4,7 +4,9 @@ mod rtf;
 mod signed;
 mod tnef;
 
-/// `None` if the content is no known wrapper, or is corrupt.
-pub(crate) fn unpack(content: &[u8]) -> Option<Vec<u8>> {
+pub use rtf::text as rtf_text;
+
+/// The message in `winmail.dat` or in an opaque signature. `None` if the content is neither, or is corrupt.
+pub fn unwrap_message(content: &[u8]) -> Option<Vec<u8>> {
     tnef::to_mime(content).or_else(|| signed::content(content))
 }
