@@ -133,7 +133,7 @@ impl Part {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
+    use std::io::{Cursor, Write as _};
 
     use zip::{ZipWriter, write::SimpleFileOptions};
 

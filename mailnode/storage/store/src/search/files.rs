@@ -15,10 +15,13 @@ use super::{
     FolderAddress,
     builder::Builder,
     folder::FolderIndex,
-    segment::{self, Head, MAX_MESSAGES, Series},
+    segment::{self, Head, MAX_MESSAGES, Page, Series},
 };
 use crate::{
-    FolderId, Store, StoreError, Uid, database::records, derived::index_ahead, mailboxes::email_history,
+    FolderId, Store, StoreError, Uid,
+    database::{index::Batch, records},
+    derived::index_ahead,
+    mailboxes::email_history,
 };
 
 /// A step reads no further message after this time.
@@ -108,7 +111,8 @@ impl Store {
         let Some(seen) = FolderIndex::open_series(self, address, Series::Files)? else { return Ok(false) };
         let found = seen.read_files(&**reader, &choose(&seen)?)?;
         drop(reading);
-        if found.is_empty() && !seen.segments.iter().any(|(_, head)| seen.is_sparse(head)) {
+        let needs_work = |head: &Head| seen.is_sparse(head) || seen.expunged_files(head).next().is_some();
+        if found.is_empty() && !seen.segments.iter().any(|(_, head)| needs_work(head)) {
             return Ok(false);
         }
         let _writer = state.writer.lock();
@@ -128,6 +132,26 @@ impl FolderIndex<'_> {
     /// for its renewal, so that an upgrade fetches no cold mail.
     pub(super) fn unread(&self) -> RoaringBitmap {
         self.unindexed() - &self.outdated
+    }
+
+    /// The messages of a segment that are gone, and whose text it still stores.
+    fn expunged_files<'s>(&'s self, head: &'s Head) -> impl Iterator<Item = u16> + 's {
+        let is_gone =
+            |message: &u16| head.uids.select((*message).into()).is_none_or(|uid| !self.live.contains(uid));
+        head.with_files.iter().copied().filter(is_gone)
+    }
+
+    /// Removes that text, which must not stay on the disk or in backups.
+    fn forget_expunged(&self, number: u64, mut head: Head, batch: &mut Batch) {
+        let (gone, prefix): (Vec<u16>, _) =
+            (self.expunged_files(&head).collect(), segment::pages_prefix(self.address, number));
+        for &message in &gone {
+            batch.remove(segment::page_key(&prefix, Page::Files, 0, message.into()));
+        }
+        if !gone.is_empty() {
+            head.with_files.retain(|message| gone.binary_search(message).is_err());
+            batch.put(segment::head_key(self.address, number), head.encode());
+        }
     }
 
     /// Reads the newest of these messages.
@@ -170,7 +194,7 @@ impl FolderIndex<'_> {
         let mut uids = found.keys().copied().collect::<RoaringBitmap>() & self.unindexed();
         let mut segments = std::mem::take(&mut self.segments);
         segments.sort_by_key(|(_, head)| (!self.is_sparse(head), head.uids.len()));
-        let mut merged: Vec<(u64, Head)> = Vec::new();
+        let (mut merged, mut batch) = (Vec::<(u64, Head)>::new(), Batch::default());
         for (number, head) in segments {
             let is_small = !head.is_full
                 && head.uids.len() <= uids.len() * 2
@@ -178,10 +202,12 @@ impl FolderIndex<'_> {
             if is_small || (merged.is_empty() && self.is_sparse(&head)) {
                 uids |= &head.uids & &self.live;
                 merged.push((number, head));
+            } else {
+                self.forget_expunged(number, head, &mut batch);
             }
         }
         let numbers: Vec<u64> = merged.iter().map(|(number, _)| *number).collect();
-        let mut batch = self.store.removal(self.address, Some(&numbers))?;
+        batch.0.extend(self.store.removal(self.address, Some(&numbers))?.0);
         let mut builder = Builder::of(Series::Files);
         for uid in &uids {
             let files = match merged.iter().find(|(_, head)| head.uids.contains(uid)) {

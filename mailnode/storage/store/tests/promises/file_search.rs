@@ -60,11 +60,14 @@ fn files_are_read_once_and_found_through_merges_and_expunges() {
         assert!(search(&node, Scope::Body, "invoice").gaps.unread > 0);
         index(&node);
     }
-    let gone: Vec<Uid> = (1..=17).map(Uid).collect();
-    node.run(store_flags(INBOX_NUMBER, &gone, StoreFlags::Add, &["\\Deleted"])).unwrap();
     assert_eq!(found(&node, "voice").len(), 19);
-    node.run(Op::Expunge { mailbox: MAILBOX, folder: INBOX_NUMBER, uids: None }).unwrap();
-    index(&node);
+    // One message leaves its segment in place, but its text is removed.
+    for gone in [vec![Uid(2)], (1..=17).map(Uid).collect()] {
+        node.run(store_flags(INBOX_NUMBER, &gone, StoreFlags::Add, &["\\Deleted"])).unwrap();
+        node.run(Op::Expunge { mailbox: MAILBOX, folder: INBOX_NUMBER, uids: None }).unwrap();
+        assert!(node.store.index_files(INBOX).unwrap());
+        index(&node);
+    }
 
     assert_eq!(reads.load(Relaxed), 20);
     assert_eq!([found(&node, "o'brien pays"), found(&node, "pays o'brien")], [vec![18, 19, 20], vec![]]);
