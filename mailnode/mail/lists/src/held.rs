@@ -108,7 +108,7 @@ fn quoted(message: &[u8]) -> String {
     let start: String = text.chars().take(MAX_QUOTED).collect();
     let mut quoted = String::new();
     for line in start.lines().chain((start.len() < text.len()).then_some("[...]")) {
-        quoted.push_str(&format!("> {}\r\n", one_line(line)));
+        quoted.push_str(&format!("> {}\r\n", one_line(&line.replace(char::REPLACEMENT_CHARACTER, " "))));
     }
     quoted
 }

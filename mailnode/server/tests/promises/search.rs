@@ -100,7 +100,7 @@ async fn return_options_save_a_result_and_report_the_mod_seq_of_what_they_return
     assert_eq!(result(client, "SEARCH FLAGGED").await, "* SEARCH 2 4");
     assert!(result(client, "SEARCH RETURN (SAVE MAX) UID $").await.ends_with(") MAX 4"));
     assert_eq!(result(client, "UID SEARCH $").await, "* SEARCH 5");
-    let (refusal, _) = client.command("SEARCH RETURN (SAVE) CHARSET KOI8-R TEXT x").await.unwrap();
+    let (refusal, _) = client.command("SEARCH RETURN (SAVE) CHARSET KLINGON TEXT x").await.unwrap();
     assert!(refusal.contains("BADCHARSET"), "{refusal}");
     assert_eq!(result(client, "SEARCH $").await, "* SEARCH");
 
