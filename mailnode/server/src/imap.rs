@@ -49,6 +49,10 @@ impl quorumail_store::Digests for ImapDigests {
         Some(Digest::Header.number())
     }
 
+    fn needs_only_header(&self, kind: u8) -> bool {
+        matches!(Digest::of_number(kind), Some(Digest::Envelope | Digest::SortKeys | Digest::ThreadKeys))
+    }
+
     fn listing_kinds(&self) -> Vec<u8> {
         // The first reads the whole message, which then serves the others.
         let kinds =

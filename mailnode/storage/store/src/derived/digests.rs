@@ -61,6 +61,10 @@ pub trait Digests: Send + Sync {
     fn header(&self) -> Option<u8> {
         None
     }
+    /// Whether the header suffices for a kind, so that a cached header spares reading the message.
+    fn needs_only_header(&self, _kind: u8) -> bool {
+        false
+    }
     /// The kinds that are computed ahead for a large mailbox.
     fn listing_kinds(&self) -> Vec<u8> {
         Vec::new()
@@ -255,12 +259,28 @@ impl<'a> Answering<'a> {
         uids: &[Uid],
     ) -> Result<(), StoreError> {
         self.loaded.clear();
-        for family in 0..FAMILIES {
-            if !self.kinds.iter().any(|kind| self.family(*kind) == family) {
-                continue;
-            }
-            let (loaded, values) = (&mut self.loaded, &mut self.values[usize::from(family)]);
-            values.clear();
+        self.values.iter_mut().for_each(Vec::clear);
+        for &kind in self.kinds {
+            self.load_family(view, (mailbox, folder), self.family(kind), uids)?;
+        }
+        let is_missing = |kind: u8| (0..uids.len()).any(|position| self.find(kind, position).is_none());
+        if let Some(header) = self.digests.header()
+            && self.kinds.iter().any(|&kind| self.digests.needs_only_header(kind) && is_missing(kind))
+        {
+            self.load_family(view, (mailbox, folder), self.family(header), uids)?;
+        }
+        Ok(())
+    }
+
+    fn load_family(
+        &mut self,
+        view: &impl View,
+        (mailbox, folder): (MailboxId, FolderId),
+        family: u8,
+        uids: &[Uid],
+    ) -> Result<(), StoreError> {
+        let (loaded, values) = (&mut self.loaded, &mut self.values[usize::from(family)]);
+        if values.is_empty() {
             lookup(view, &prefix(mailbox, folder, family), uids, |_, value| {
                 let start = loaded.len();
                 loaded.extend_from_slice(value.unwrap_or_default());
@@ -325,7 +345,11 @@ impl<'a> Answering<'a> {
             }
             for kind in std::iter::once(kind).chain(self.digests.companion(kind, len)) {
                 if self.find(kind, position).is_none() && computed.iter().all(|(have, _)| *have != kind) {
-                    computed.push((kind, self.compute(kind, len, &mut octets, read)?.into()));
+                    let digest = match self.compute_from_header(kind, position) {
+                        Some(digest) => digest,
+                        None => self.compute(kind, len, &mut octets, read)?,
+                    };
+                    computed.push((kind, digest.into()));
                 }
             }
             found.extend(computed.iter().find(|(have, _)| *have == kind).map(|(_, digest)| digest.clone()));
@@ -356,6 +380,12 @@ impl<'a> Answering<'a> {
                 self.fresh.push(Fresh { uid, family, value });
             }
         }
+    }
+
+    /// `None` if the header is not cached, was cut short, or does not suffice.
+    fn compute_from_header(&self, kind: u8, position: usize) -> Option<Vec<u8>> {
+        let header = self.digests.header().filter(|_| self.digests.needs_only_header(kind))?;
+        self.digests.digest(kind, self.find(header, position)?, false)
     }
 
     /// Computes a digest from as few octets as possible.

@@ -91,6 +91,53 @@ fn a_digest_is_computed_once_and_comes_along_with_copies() {
     assert_eq!(computed(), 1, "those of an earlier version are computed again");
 }
 
+/// The first line is the header, in a family of its own. The other kind shows what it was computed from.
+struct FirstLine;
+
+impl Digests for FirstLine {
+    fn version(&self) -> u8 {
+        1
+    }
+
+    fn prefix(&self, _: u8) -> Option<u32> {
+        None
+    }
+
+    fn family(&self, kind: u8) -> u8 {
+        u8::from(kind == HEAD)
+    }
+
+    fn header(&self) -> Option<u8> {
+        Some(HEAD)
+    }
+
+    fn needs_only_header(&self, kind: u8) -> bool {
+        kind != HEAD
+    }
+
+    fn digest(&self, kind: u8, octets: &[u8], whole: bool) -> Option<Vec<u8>> {
+        let end = octets.iter().position(|octet| *octet == b'\n')?;
+        Some(match kind {
+            HEAD => octets[..4.min(end + 1)].to_vec(),
+            _ if whole => b"message".to_vec(),
+            _ => b"header".to_vec(),
+        })
+    }
+}
+
+#[test]
+fn a_cached_header_spares_reading_the_message_unless_it_was_cut_short() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::open(&dir.path().join("index"));
+    node.store.digest_with(Arc::new(FirstLine));
+    for body in ["a\nb", "long line\nb", "c\nd"] {
+        node.append("INBOX", body.as_bytes());
+    }
+    ask(&node, INBOX_NUMBER, &[1, 2], &[HEAD]);
+    let sources = ask(&node, INBOX_NUMBER, &[1, 2, 3], &[WHOLE]);
+    assert_eq!(sources, ["header", "message", "message"].map(|source| Some(source.to_owned())));
+}
+
 #[test]
 fn digests_are_in_no_snapshot_and_go_with_their_mailbox() {
     let (_dir, mut node, capitals) = node();
