@@ -12,7 +12,7 @@ from console import ADMIN, AGENT, ALICE, BOB, DESK, PASSWORD, VIEWER, Console, e
 
 CHAIR, DORA = "chair@club.example", "dora@club.example"
 NEWS, BOARD = "news@example.org", "board@club.example"
-CAROL, ERIN = "carol@example.org", "erin@example.org"
+CAROL, ERIN, FULL = "carol@example.org", "erin@example.org", "full@example.org"
 STRANGER, PEST = "stranger@elsewhere.example", "pest@elsewhere.example"
 SCRIPT = "<script>alert(1)</script>"
 # More than one page of mailboxes.
@@ -44,6 +44,7 @@ def resources(relay_port):
         mailbox(ALICE, displayName=f"Alice {SCRIPT}", aliases=["sales@example.org"], quota={"storage": "1Mi"}, **wary),
         mailbox(CAROL),
         mailbox(ERIN),
+        mailbox(FULL, quota={"storage": "100Ki"}),
         mailbox("away@example.org", forwarding={"to": ["private@elsewhere.example"]}),
         *[mailbox(address, passwordSecretRef={"name": "hashed", "key": "hash"}) for address in MEMBERS],
         {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "hashed"}, "stringData": {"hash": HASH}},
@@ -160,6 +161,25 @@ def test_mailboxes_are_paged_and_found_by_alias_and_name_with_their_usage(consol
     eventually(lambda: "Messages 1 " in console.viewer.get(f"/mailboxes/{CAROL}").visible)
     eventually(lambda: "of 1.0 MiB" in console.viewer.get("/mailboxes/sales@example.org").visible)
     assert console.viewer.get("/mailboxes/nobody@example.org").status == 404
+
+
+def test_tables_sort_across_their_pages_and_a_nearly_full_mailbox_is_found(console):
+    def listed(query):
+        return re.findall(r'href="/mailboxes/\w+%40[^"]*">([^<]*)', console.viewer.get(f"/mailboxes/?{query}").text)
+
+    assert listed("q=member&sort=-mailbox") == MEMBERS[::-1][:50]
+    assert listed("state=full") == []
+    for address, size in [(MEMBERS[54], 9000), (MEMBERS[52], 4000), (FULL, 95_000)]:
+        message = mail.message(STRANGER, address, "large", size=size)
+        mail.send(console.dev.node(0)["smtp"], message, sender=STRANGER, recipients=[address])
+    eventually(lambda: listed("q=member&sort=-storage")[:3] == [MEMBERS[54], MEMBERS[52], MEMBERS[0]])
+    assert listed("q=member&sort=storage&page=2")[-2:] == [MEMBERS[52], MEMBERS[54]]
+    eventually(lambda: listed("state=full") == [FULL])
+    page = console.viewer.get("/mailboxes/?state=full&sort=-storage")
+    assert '<meter class="warn"' in page.text and page.field("sort") == "-storage"
+    assert "example.org" not in console.tenant.get("/mailboxes/?sort=-storage").visible
+    for order, first in [("-mailboxes", "example.org"), ("mailboxes", "club.example")]:
+        assert re.search(r'href="/domains/([^"?]+)', console.viewer.get(f"/domains/?sort={order}").text)[1] == first
 
 
 def test_a_domain_shows_the_records_that_the_cli_prints(console):

@@ -9,6 +9,7 @@ import uuid
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 
@@ -204,6 +205,25 @@ def test_markup_stays_text_and_attachments_are_only_downloaded(desk):
     page = viewer.get(f"/desk/{number}")
     assert key in page.visible and "secret" not in page.text and "page.html" not in page.text
     assert viewer.get(f"/desk/{number}/files/1").status == 403
+
+
+def test_a_ticket_shows_screenshots_but_no_file_that_only_claims_to_be_one(desk):
+    screenshot = (Path(__file__).parents[2] / "docs/images/console-overview.png").read_bytes()
+    drawing = f'<svg xmlns="http://www.w3.org/2000/svg">{MARKUP}</svg>'.encode()
+    message = letter(BOB, key := word(), "This is what I see.")
+    message.add_attachment(screenshot, maintype="image", subtype="png", disposition="inline")
+    message.add_attachment(drawing, maintype="image", subtype="png", filename="fake.png")
+    message.add_attachment(drawing, maintype="image", subtype="svg+xml", filename="drawing.svg")
+    submit(desk, message)
+    number = eventually(lambda: found(desk, key))[0]["number"]
+    agent, images = desk.login(AGENT), f"/desk/{number}/images/1"
+
+    assert re.findall(r'<img src="(/desk/[^"]*)', agent.get(f"/desk/{number}").text) == [f"{images}/1", f"{images}/2"]
+    image = agent.get(f"{images}/1")
+    assert image.body == screenshot and image.headers["Content-Type"] == "image/png"
+    assert "sandbox" in image.headers["Content-Security-Policy"]
+    assert [agent.get(f"{images}/{file}").status for file in (2, 3, 4)] == [404] * 3
+    assert desk.login(VIEWER).get(f"{images}/1").status == 403
 
 
 def test_only_the_requester_reopens_a_ticket_by_its_number(desk):

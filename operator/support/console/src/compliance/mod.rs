@@ -7,8 +7,13 @@ use quorumail_desk::{
     compliance::{self, Account, Total, Verdict},
 };
 
-use crate::{Access, Page, PageError, PageResult, Pager, Route, Staff, render};
+use crate::{
+    Access, Page, PageError, PageResult, Pager, Route, Staff, render,
+    shell::table::{Column, Order},
+};
 
+const COLUMNS: [Column; 4] =
+    [Column::Text("Mailbox"), Column::Text("State"), Column::Text("Protection"), Column::Text("Deadline")];
 const PAGE_SIZE: usize = 50;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -20,6 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct ListPage {
     page: Page,
     search: String,
+    order: Order<4>,
     totals: Vec<Total>,
     accounts: Vec<Account>,
     pager: Pager,
@@ -48,6 +54,10 @@ async fn list(Staff { desk, page, .. }: Staff) -> PageResult {
     let totals = compliance::totals(&accounts);
     let search = page.query("q").unwrap_or_default().trim().to_lowercase();
     accounts.retain(|account| account.address.contains(&search));
+    let order = Order::new(&page, COLUMNS);
+    order.sort(&mut accounts, |Account { address, verdict, protection, deadline, .. }| {
+        [address.as_str().into(), verdict.label().into(), (*protection).into(), (*deadline).into()]
+    });
     let (accounts, pager) = Pager::slice(&page, accounts, PAGE_SIZE);
-    render(ListPage { page: page.titled("Sign-in compliance"), search, totals, accounts, pager })
+    render(ListPage { page: page.titled("Sign-in compliance"), search, order, totals, accounts, pager })
 }

@@ -7,8 +7,18 @@ use axum::extract::Path;
 use quorumail_desk::{Desk, Role, audit::csv_lines};
 use quorumail_onboarding::migration::{Board, Details, Overview, Phase, Report, Row};
 
-use crate::{Access, Page, PageError, PageResult, Pager, Route, Staff, download, render};
+use crate::{
+    Access, Page, PageError, PageResult, Pager, Route, Staff, download, render,
+    shell::table::{Column, Order},
+};
 
+const COLUMNS: [Column; 5] = [
+    Column::Text("Mailbox"),
+    Column::Text("State"),
+    Column::Number("Messages"),
+    Column::Number("Size"),
+    Column::Text("Problem"),
+];
 const PAGE_SIZE: usize = 50;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -27,6 +37,8 @@ pub(crate) fn routes() -> Vec<Route> {
 struct ListPage {
     page: Page,
     migrations: Vec<Overview>,
+    search: String,
+    order: Order<5>,
     rows: Vec<Row>,
     pager: Pager,
 }
@@ -70,8 +82,20 @@ async fn list(Staff { desk, page, .. }: Staff) -> PageResult {
     let migrations = visible(&desk).await?;
     let mut rows: Vec<Row> = migrations.iter().flat_map(|one| one.mailboxes.clone()).collect();
     rows.sort_by_key(|row| (row.phase == Phase::Done, row.problem().is_none()));
+    let search = page.query("q").unwrap_or_default().trim().to_lowercase();
+    rows.retain(|row| row.assignment.address.to_lowercase().contains(&search));
+    let order = Order::new(&page, COLUMNS);
+    order.sort(&mut rows, |row| {
+        [
+            row.assignment.address.as_str().into(),
+            row.phase.to_string().as_str().into(),
+            row.progress.messages.into(),
+            row.progress.bytes.into(),
+            row.problem().into(),
+        ]
+    });
     let (rows, pager) = Pager::slice(&page, rows, PAGE_SIZE);
-    render(ListPage { page: page.titled("Migrations"), migrations, rows, pager })
+    render(ListPage { page: page.titled("Migrations"), migrations, search, order, rows, pager })
 }
 
 async fn details(desk: &Desk, address: &str) -> Result<Details, PageError> {

@@ -13,13 +13,20 @@ use quorumail_crds::{
 };
 
 use super::{PAGE_ROWS, badge::Badge, parameter};
-use crate::{Page, PageError, PageResult, Pager, Staff, render};
+use crate::{
+    Page, PageError, PageResult, Pager, Staff, render,
+    shell::table::{Column, Order},
+};
+
+const COLUMNS: [Column; 4] =
+    [Column::Text("Domain"), Column::Text("State"), Column::Text("DNS"), Column::Number("Mailboxes")];
 
 #[derive(Template)]
 #[template(path = "operations/domains.html")]
 struct List {
     page: Page,
     search: String,
+    order: Order<4>,
     rows: Vec<Row>,
     pager: Pager,
 }
@@ -39,7 +46,7 @@ struct Row {
     domain: Arc<Extended<MailDomain>>,
     badge: Badge,
     dns: Badge,
-    mailboxes: usize,
+    mailboxes: u64,
 }
 
 struct Record<'a> {
@@ -56,8 +63,13 @@ pub(super) async fn list(staff: Staff) -> PageResult {
     let has_name = |domain: &&Arc<Extended<MailDomain>>| {
         domain.spec.aliases.iter().chain([&domain.spec.domain]).any(|name| name.contains(&search))
     };
-    let (shown, pager) = Pager::slice(&page, resources.domains.iter().filter(has_name).collect(), PAGE_ROWS);
-    render(List { page, search, rows: shown.into_iter().map(Row::new).collect(), pager })
+    let mut rows: Vec<_> = resources.domains.iter().filter(has_name).map(Row::new).collect();
+    let order = Order::new(&page, COLUMNS);
+    order.sort(&mut rows, |row| {
+        [row.domain.spec.domain.as_str().into(), row.badge.1.into(), row.dns.1.into(), row.mailboxes.into()]
+    });
+    let (rows, pager) = Pager::slice(&page, rows, PAGE_ROWS);
+    render(List { page, search, order, rows, pager })
 }
 
 pub(super) async fn show(staff: Staff, Path(name): Path<String>) -> PageResult {
@@ -115,7 +127,7 @@ impl Row {
             }
             None => Badge::ACTIVE,
         };
-        let mailboxes = domain.status.as_ref().map_or(0, |status| status.mailboxes as usize);
+        let mailboxes = domain.status.as_ref().map_or(0, |status| u64::from(status.mailboxes));
         Self { domain: Arc::clone(domain), badge, dns, mailboxes }
     }
 }

@@ -4,7 +4,9 @@ use std::{collections::HashMap, sync::Arc};
 
 use askama::Template;
 use axum::extract::Path;
+use jiff::Timestamp;
 use kube::ResourceExt as _;
+use quorumail_client::admin::AdminError;
 use quorumail_crds::{Mailbox, Size, extension::Extended};
 use quorumail_desk::{
     Desk, DeskError,
@@ -16,8 +18,25 @@ use quorumail_desk::{
 };
 use quorumail_proto::admin::Usage;
 
-use super::{PAGE_ROWS, badge::Badge, extra, parameter};
-use crate::{Page, PageResult, Pager, Staff, diagnose::tone, render};
+use super::{PAGE_ROWS, badge::Badge, extra, parameter, read};
+use crate::{
+    Page, PageResult, Pager, Staff,
+    diagnose::tone,
+    render,
+    shell::table::{Column, NEARLY_FULL_PERCENT, Order, SortKey, UsageBar},
+};
+
+/// Those from `FIRST_USAGE_COLUMN` on depend on the usage, which the mailnodes report.
+const COLUMNS: [Column; 5] = [
+    Column::Text("Mailbox"),
+    Column::Text("State"),
+    Column::Number("Storage"),
+    Column::Number("Messages"),
+    Column::Text("Last login"),
+];
+const FIRST_USAGE_COLUMN: usize = 1;
+/// Mailboxes whose usage one call asks for.
+const USAGE_BATCH: usize = 5000;
 
 #[derive(Template)]
 #[template(path = "operations/mailboxes.html")]
@@ -26,6 +45,7 @@ struct List {
     search: String,
     state: String,
     total: usize,
+    order: Order<5>,
     rows: Vec<Row>,
     pager: Pager,
 }
@@ -52,12 +72,13 @@ struct Detail {
 struct Row {
     mailbox: Arc<Extended<Mailbox>>,
     badge: Badge,
-    /// Empty if unknown, like the next two.
-    storage: String,
-    messages: String,
-    last_login: String,
+    /// Bytes and messages; `None` if unknown.
+    stored: Option<(u64, u64)>,
+    /// In bytes.
+    quota: Option<u64>,
+    last_login: Option<Timestamp>,
     /// The share of the storage quota in use.
-    percent: Option<u64>,
+    bar: Option<UsageBar>,
 }
 
 pub(super) async fn list(staff: Staff) -> PageResult {
@@ -73,12 +94,24 @@ pub(super) async fn list(staff: Staff) -> PageResult {
         };
         is_in_state && (needle.is_empty() || matches(mailbox, &needle))
     };
-    let found: Vec<_> = resources.mailboxes.iter().filter(is_wanted).collect();
-    let total = found.len();
-    let (shown, pager) = Pager::slice(&page, found, PAGE_ROWS);
-    let usage = usage(desk, &shown).await;
-    let rows = shown.into_iter().map(|mailbox| Row::new(&page, &resources, mailbox, &usage)).collect();
-    render(List { page, search, state, total, rows, pager })
+    let mut found: Vec<_> = resources.mailboxes.iter().filter(is_wanted).collect();
+    let (order, only_full) = (Order::new(&page, COLUMNS), state == "full");
+    let mut total = found.len();
+    let (rows, pager) = if only_full || order.column() >= Some(FIRST_USAGE_COLUMN) {
+        let usage = read(usage(desk, &found)).await?;
+        let mut rows: Vec<_> =
+            found.into_iter().map(|mailbox| Row::new(&resources, mailbox, &usage)).collect();
+        rows.retain(|row| !only_full || row.is_nearly_full());
+        total = rows.len();
+        order.sort(&mut rows, Row::sort_keys);
+        Pager::slice(&page, rows, PAGE_ROWS)
+    } else {
+        order.sort(&mut found, |mailbox| Row::new(&resources, mailbox, &HashMap::new()).sort_keys());
+        let (shown, pager) = Pager::slice(&page, found, PAGE_ROWS);
+        let usage = extra(usage(desk, &shown)).await.unwrap_or_default();
+        (shown.into_iter().map(|mailbox| Row::new(&resources, mailbox, &usage)).collect(), pager)
+    };
+    render(List { page, search, state, total, order, rows, pager })
 }
 
 pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResult {
@@ -98,14 +131,14 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
     });
     let shown = [mailbox];
     let (usage, account_access, policies) = tokio::join!(
-        usage(desk, &shown),
+        extra(usage(desk, &shown)),
         extra(access::lookup(&desk.admin, Some(desk), &spec.address)),
         extra(diagnose::policies(&desk.admin, &spec.address, Some(staff.address.as_str()))),
     );
     render(Detail {
         policies,
         account_access: account_access.filter(|access| desk.covers(&access.address)),
-        row: Row::new(&page, &resources, mailbox, &usage),
+        row: Row::new(&resources, mailbox, &usage.unwrap_or_default()),
         problem: unready(mailbox).map(|(_, message)| message.to_owned()),
         is_covered: desk.covers(&spec.address),
         resource: format!("{}/{}", mailbox.namespace().unwrap_or_default(), mailbox.name_any()),
@@ -153,25 +186,27 @@ fn matches(mailbox: &Mailbox, needle: &str) -> bool {
         || spec.display_name.as_ref().is_some_and(|name| name.to_lowercase().contains(needle))
 }
 
-/// By address, in two calls; empty while the cluster does not answer.
-async fn usage(desk: &Desk, mailboxes: &[&Arc<Extended<Mailbox>>]) -> HashMap<String, Usage> {
+/// By address.
+async fn usage(
+    desk: &Desk,
+    mailboxes: &[&Arc<Extended<Mailbox>>],
+) -> Result<HashMap<String, Usage>, AdminError> {
     let addresses = mailboxes.iter().map(|mailbox| &mailbox.spec.address);
     let addresses: Vec<String> = addresses.filter(|address| desk.covers(address)).cloned().collect();
-    // To the admin API, no addresses mean all.
-    if addresses.is_empty() {
-        return HashMap::new();
-    }
-    let (found, accounts) =
-        tokio::join!(extra(desk.admin.usage(addresses.clone())), extra(desk.admin.accounts(addresses)));
-    let mut found: HashMap<_, _> =
-        found.into_iter().flatten().map(|usage| (usage.address.to_lowercase(), usage)).collect();
-    // The usage has only the logins at the node that answered. The account has those at all nodes, to within a day.
-    for account in accounts.into_iter().flatten() {
-        if let Some(usage) = found.get_mut(&account.address) {
-            usage.last_login = usage.last_login.max(account.last_login / 1000);
+    let mut found = HashMap::new();
+    // No batch is empty, which to the admin API would mean all mailboxes.
+    for batch in addresses.chunks(USAGE_BATCH) {
+        let (usage, accounts) =
+            tokio::try_join!(desk.admin.usage(batch.to_vec()), desk.admin.accounts(batch.to_vec()))?;
+        found.extend(usage.into_iter().map(|usage| (usage.address.to_lowercase(), usage)));
+        // The usage has only the logins at the node that answered. The account has those at all nodes, to within a day.
+        for account in accounts {
+            if let Some(usage) = found.get_mut(&account.address) {
+                usage.last_login = usage.last_login.max(account.last_login / 1000);
+            }
         }
     }
-    found
+    Ok(found)
 }
 
 /// In bytes: the mailbox's own, or else its domain's default.
@@ -190,7 +225,6 @@ fn storage_quota(resources: &DeskResources, mailbox: &Mailbox) -> Option<u64> {
 
 impl Row {
     fn new(
-        page: &Page,
         resources: &DeskResources,
         mailbox: &Arc<Extended<Mailbox>>,
         usage: &HashMap<String, Usage>,
@@ -202,20 +236,32 @@ impl Row {
             _ if mailbox.metadata.deletion_timestamp.is_some() => Badge("muted", "Being deleted"),
             _ if mailbox.spec.suspended => Badge("warn", "Suspended"),
             Some((badge, _)) => badge,
-            None if percent >= Some(90) => Badge("warn", "Nearly full"),
+            None if percent >= Some(NEARLY_FULL_PERCENT) => Badge("warn", "Nearly full"),
             None => Badge::ACTIVE,
         };
-        let limit = quota.map(|quota| format!(" of {}", page.bytes(quota))).unwrap_or_default();
         Self {
             mailbox: Arc::clone(mailbox),
             badge,
-            storage: usage.map(|usage| page.bytes(usage.bytes) + &limit).unwrap_or_default(),
-            messages: usage.map(|usage| page.count(usage.messages)).unwrap_or_default(),
-            last_login: usage
-                .and_then(|usage| units::instant(usage.last_login.saturating_mul(1000)))
-                .map(|at| page.date(at))
-                .unwrap_or_default(),
-            percent,
+            stored: usage.map(|usage| (usage.bytes, usage.messages)),
+            quota,
+            last_login: usage.and_then(|usage| units::instant(usage.last_login.saturating_mul(1000))),
+            bar: percent.map(|percent| UsageBar { percent, label: "Share of the quota in use" }),
         }
+    }
+
+    /// Empty if unknown.
+    fn storage(&self, page: &Page) -> String {
+        let limit = self.quota.map(|quota| format!(" of {}", page.bytes(quota))).unwrap_or_default();
+        self.stored.map(|(bytes, _)| page.bytes(bytes) + &limit).unwrap_or_default()
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        self.bar.is_some_and(|bar| bar.percent >= NEARLY_FULL_PERCENT)
+    }
+
+    fn sort_keys(&self) -> [SortKey; 5] {
+        let (bytes, messages) = self.stored.unzip();
+        let address = self.mailbox.spec.address.as_str();
+        [address.into(), self.badge.1.into(), bytes.into(), messages.into(), self.last_login.into()]
     }
 }

@@ -1,7 +1,8 @@
 //! The pages for running the mail service: health, accounts, queues, trace, quarantine, held posts and restores.
 //!
 //! Accounts are listed from the resources, which are in memory, and the mailnodes are asked only about the rows of one
-//! page. The admin API knows no tenants, so each handler checks what it shows or changes against the desk's scope.
+//! page, unless it sorts or filters by usage. The admin API knows no tenants, so each handler checks what it
+//! shows or changes against the desk's scope.
 
 mod backups;
 mod badge;

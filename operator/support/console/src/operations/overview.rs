@@ -20,7 +20,7 @@ use super::{
     chart::{Axis, Chart, RANGES, Range, Series},
     counted, domains, extra, parameter,
 };
-use crate::{Page, PageResult, Staff, render};
+use crate::{Page, PageResult, Staff, render, shell::table::UsageBar};
 
 /// Problems that are listed.
 const SHOWN_PROBLEMS: usize = 20;
@@ -65,7 +65,7 @@ struct NodeRow {
     version: String,
     leads: usize,
     /// Percent used, and free space.
-    disk: Option<(u64, String)>,
+    disk: Option<(UsageBar, String)>,
 }
 
 pub(super) async fn show(staff: Staff) -> PageResult {
@@ -334,7 +334,11 @@ fn nodes(page: &Page, status: &ClusterStatus) -> Vec<NodeRow> {
         };
         let disk = report.status.as_ref().and_then(|node| node.health.as_ref()).and_then(|health| {
             let used = health.disk_size_bytes.saturating_sub(health.disk_free_bytes).saturating_mul(100);
-            Some((used.checked_div(health.disk_size_bytes)?, page.bytes(health.disk_free_bytes)))
+            let percent = used.checked_div(health.disk_size_bytes)?;
+            Some((
+                UsageBar { percent, label: "Share of the disk in use" },
+                page.bytes(health.disk_free_bytes),
+            ))
         });
         let led = status.groups.iter().filter(|group| group.group != 0 && group.leader == Some(report.node));
         NodeRow {

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::Form;
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
-use quorumail_desk::{Desk, Role, Scope, audit, review, tenant_view};
+use quorumail_desk::{Desk, Role, Scope, audit, review, tenant_view, units};
 use quorumail_message::Address;
 use quorumail_proto::admin::{
     ActOnQueueRequest, ListQueueRequest, QueueClass, QueueEntry, QueueRecipient, act_on_queue_request::Action,
@@ -16,8 +16,13 @@ use super::{
     confirm::{Confirm, Fields, is_confirmed, selected_ids},
     counted, entry, outcome, parameter, read, relative,
 };
-use crate::{Page, PageError, PageResult, Pager, Staff, render};
+use crate::{
+    Page, PageError, PageResult, Pager, Staff, render,
+    shell::table::{Column, Order},
+};
 
+const COLUMNS: [Column; 4] =
+    [Column::Text("From"), Column::Text("To"), Column::Text("Arrived"), Column::Number("Size")];
 /// The most entries that the admin API lists.
 const LISTED: u32 = 1000;
 /// Recipients that a row names.
@@ -47,6 +52,7 @@ struct List {
     class: &'static str,
     search: String,
     truncated: bool,
+    order: Order<4>,
     rows: Vec<Row>,
     pager: Pager,
 }
@@ -110,10 +116,15 @@ pub(super) async fn list(staff: Staff) -> PageResult {
         let is_owned = tenant_view::owns(&entry, |address| desk.covers(address));
         Some((tenant_view::queue_entry(entry, |address| desk.covers(address))?, is_owned))
     });
-    let (shown, pager) =
-        Pager::slice(&page, visible.filter(|(entry, _)| matches(entry, &search)).collect(), PAGE_ROWS);
+    let mut found: Vec<_> = visible.filter(|(entry, _)| matches(entry, &search)).collect();
+    let order = Order::new(&page, COLUMNS);
+    order.sort(&mut found, |(entry, _)| {
+        let first = entry.recipients.first().map(|recipient| recipient.address.as_str());
+        [sender(entry).into(), first.into(), units::instant(entry.arrived_at).into(), entry.size.into()]
+    });
+    let (shown, pager) = Pager::slice(&page, found, PAGE_ROWS);
     let rows = shown.into_iter().map(|(entry, is_owned)| Row::new(&page, entry, is_owned)).collect();
-    render(List { page, classes: CLASSES, class, search, truncated, rows, pager })
+    render(List { page, classes: CLASSES, class, search, truncated, order, rows, pager })
 }
 
 pub(super) async fn act(staff: Staff, Form(fields): Form<Fields>) -> PageResult {

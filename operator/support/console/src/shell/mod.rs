@@ -20,6 +20,7 @@ mod selection;
 pub(crate) mod server;
 mod session;
 mod sso;
+pub(crate) mod table;
 mod throttle;
 
 pub(crate) fn routes() -> Vec<route::Route> {

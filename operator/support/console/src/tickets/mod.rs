@@ -5,6 +5,7 @@ mod list;
 mod new;
 mod public;
 mod replies;
+mod screenshots;
 mod ticket;
 mod work;
 
@@ -27,6 +28,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/desk/{number}", viewer, ticket::show),
         Route::get("/desk/{number}/files/{entry}", agent, ticket::original),
         Route::get("/desk/{number}/files/{entry}/{file}", agent, ticket::attachment),
+        Route::get("/desk/{number}/images/{entry}/{file}", agent, screenshots::show),
         Route::post("/desk/{number}/reply", agent, work::reply).upload(),
         Route::post("/desk/{number}/note", agent, work::note).upload(),
         Route::post("/desk/{number}/offer", agent, work::offer),

@@ -77,7 +77,16 @@ fn file_name(piece: &Piece<'_>) -> Option<String> {
     if piece.is_forwarded || piece.is_unwrapped || !(piece.is_leaf() || is_message) {
         return None;
     }
-    let unnamed = if piece.part.content_type.is("message", "rfc822") { "message.eml" } else { "" };
+    // A pasted screenshot often has no name.
+    let unnamed = [
+        ("message", "rfc822", "message.eml"),
+        ("image", "png", "image.png"),
+        ("image", "jpeg", "image.jpg"),
+        ("image", "gif", "image.gif"),
+        ("image", "webp", "image.webp"),
+    ];
+    let unnamed = unnamed.iter().find(|(kind, subtype, _)| piece.part.content_type.is(kind, subtype));
+    let unnamed = unnamed.map_or("", |(.., name)| name);
     piece.file_name().or_else(|| (!piece.is_body()).then(|| unnamed.to_owned()))
 }
 
