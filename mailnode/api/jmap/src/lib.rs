@@ -31,6 +31,7 @@ mod quota;
 mod records;
 mod reference;
 mod search;
+mod senders;
 mod session;
 mod settings;
 mod snooze;

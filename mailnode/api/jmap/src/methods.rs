@@ -75,6 +75,7 @@ static METHODS: &[Method] = methods! {
     WEBMAIL "Snooze/set" => crate::snooze::set,
     WEBMAIL "Settings/get" => crate::settings::get,
     WEBMAIL "Settings/set" => crate::settings::set,
+    WEBMAIL "SenderList/set" => crate::senders::set,
     WEBMAIL "Collection/get" => crate::calendar::collections::get,
     WEBMAIL "Collection/set" => crate::calendar::collections::set,
     WEBMAIL "Collection/refresh" => crate::calendar::feeds::refresh,
