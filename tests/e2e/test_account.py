@@ -158,7 +158,7 @@ def test_an_out_of_office_reply_is_sent_only_within_its_period(world):
     assert "The end must be after the start." in browser.text
     browser.fill("End", "2099-08-01T09:00")
     browser.click("Save")
-    assert "Starts on 1 Jul 2099, 07:00 UTC" in browser.text
+    assert "Starts on Jul 1, 2099, 7:00 AM UTC" in browser.text
     assert browser.all("[name=start]")[0].get_attribute("value") == "2099-07-01T09:00"
     inspect(browser, "out-of-office")
     arrives(world, AWAY, send(world, AWAY, sender=ALICE))

@@ -1,16 +1,20 @@
-//! The translations in `translations/`, by English sentence. They are model-translated.
+//! The translations in `translations/`, by English sentence. They are machine-translated.
 //!
 //! In both texts of an entry, `{}` stands for a value, `{#}` for a number, `{+}` for a text that is translated in turn, and
 //! brackets enclose a link or an emphasis. Each kind must keep its number and order.
 
-use std::{collections::HashMap, sync::LazyLock};
+use std::{collections::HashMap, sync::OnceLock};
 
 use super::html::{CLOSE, OPEN, normalise};
 
-const SOURCES: [(&str, &str); 3] = [
+const SOURCES: [(&str, &str); 7] = [
     ("de", include_str!("../../translations/de.json")),
     ("es", include_str!("../../translations/es.json")),
     ("fr", include_str!("../../translations/fr.json")),
+    ("it", include_str!("../../translations/it.json")),
+    ("ja", include_str!("../../translations/ja.json")),
+    ("nl", include_str!("../../translations/nl.json")),
+    ("pt", include_str!("../../translations/pt.json")),
 ];
 const MAX_NESTING: usize = 24;
 
@@ -21,11 +25,16 @@ pub(super) struct Catalogue {
 }
 
 impl Catalogue {
+    /// All but English.
+    pub(super) fn languages() -> impl Iterator<Item = &'static str> {
+        SOURCES.iter().map(|(name, _)| *name)
+    }
+
     /// `None` for English.
     pub(super) fn of(language: &str) -> Option<&'static Self> {
-        static ALL: LazyLock<[Catalogue; 3]> =
-            LazyLock::new(|| SOURCES.map(|(_, json)| Catalogue::parse(json)));
-        SOURCES.iter().position(|(name, _)| *name == language).map(|at| &ALL[at])
+        static ALL: [OnceLock<Catalogue>; SOURCES.len()] = [const { OnceLock::new() }; SOURCES.len()];
+        let at = Self::languages().position(|name| name == language)?;
+        Some(ALL[at].get_or_init(|| Self::parse(SOURCES[at].1)))
     }
 
     fn parse(json: &str) -> Self {
@@ -82,18 +91,37 @@ fn values_of<'a>(pattern: &'a str, text: &'a str) -> Option<Vec<(&'a str, &'a st
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeMap, fs};
+    use std::{
+        collections::{BTreeMap, BTreeSet},
+        fs,
+    };
 
     use super::{super::html, *};
 
+    fn entries() -> [(&'static str, BTreeMap<String, String>); SOURCES.len()] {
+        SOURCES.map(|(language, json)| (language, serde_json::from_str(json).unwrap()))
+    }
+
     #[test]
-    fn all_languages_have_the_same_sentences_and_keep_their_marks() {
-        let all = SOURCES.map(|(_, json)| serde_json::from_str::<BTreeMap<String, String>>(json).unwrap());
-        for entries in &all {
-            assert!(entries.keys().eq(all[0].keys()));
+    fn no_language_lacks_a_sentence_that_another_has() {
+        let all = entries();
+        let sentences: BTreeSet<&String> = all.iter().flat_map(|(_, entries)| entries.keys()).collect();
+        let mut missing = Vec::new();
+        for (language, entries) in &all {
+            let lacking = sentences.iter().filter(|from| entries.get(**from).is_none_or(String::is_empty));
+            missing.extend(lacking.map(|from| format!("{language}.json lacks: {from}")));
+        }
+        assert!(missing.is_empty(), "{}", missing.join("\n"));
+    }
+
+    #[test]
+    fn translations_keep_their_marks_in_order() {
+        let kinds = |text: &str| Vec::from_iter(text.split(['{', '}']).skip(1).step_by(2).map(str::to_owned));
+        for (language, entries) in entries() {
             for (from, to) in entries {
+                assert_eq!(kinds(&from), kinds(&to), "{language}: {to}");
                 for marks in [['{', '}'], ['[', ']'], ['<', '>']] {
-                    assert!(from.matches(marks).eq(to.matches(marks)), "{to}");
+                    assert!(from.matches(marks).eq(to.matches(marks)), "{language}: {to}");
                 }
             }
         }

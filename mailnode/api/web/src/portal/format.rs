@@ -8,16 +8,11 @@ pub(crate) fn bytes(bytes: u64) -> String {
     quorumail_types::size::rounded(bytes as f64)
 }
 
-/// A time such as `3 Feb 2027, 14:05 UTC`, in the user's time zone and language.
+/// A time such as `3 Feb 2027, 14:05 UTC`, in the user's time zone and as the user's region writes it.
 pub(crate) fn time(at: Timestamp) -> String {
     let at = jiff::Timestamp::from_millisecond(at.0).unwrap_or(jiff::Timestamp::MAX);
     let locale = crate::locale::current();
-    let layout = match locale.language {
-        "en" => "%-d %b %Y, %H:%M %Z",
-        "de" => "%d.%m.%Y, %H:%M %Z",
-        _ => "%d/%m/%Y, %H:%M %Z",
-    };
-    at.to_zoned(locale.zone).strftime(layout).to_string()
+    at.to_zoned(locale.zone).strftime(locale.time_layout).to_string()
 }
 
 /// A number with its noun, such as `1 message` or `2 messages`.
