@@ -350,7 +350,7 @@ def test_all_pages_have_the_chosen_language_and_time_zone(dev, page, alice):
         imap.append("INBOX", None, '"01-Mar-2020 23:30:00 +0000"', letter("Late").as_bytes())
     page.open_settings()
     page.fill("Time zone", "Asia/Tokyo")
-    page.fill("Language", "Deutsch (model-translated)")
+    page.fill("Language", "Deutsch (machine-translated)")
     page.look("settings")
     page.press("Close")
     for text in ["Posteingang", "2. März 2020", "Ihre Abwesenheitsnotiz ist eingeschaltet"]:
@@ -368,7 +368,7 @@ def test_all_pages_have_the_chosen_language_and_time_zone(dev, page, alice):
     page.open("/mail/")
     page.press("Désactiver")
     page.until(lambda: not page.texts(".connection p"), "the banner to go")
-    assert b"Se connecter" in alice.http("GET", "/account/login", headers={"Accept-Language": "nl,fr-BE;q=0.8"}).body
+    assert b"Se connecter" in alice.http("GET", "/account/login", headers={"Accept-Language": "sv,fr-BE;q=0.8"}).body
 
 
 @pytest.mark.long

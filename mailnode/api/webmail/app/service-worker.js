@@ -5,6 +5,8 @@ const worker = /** @type {any} */ (self);
 /** The page passes the translated texts in this script's URL. */
 const texts = new URLSearchParams(location.search);
 const TIMEOUT_MS = 10_000;
+/** A subject whose first letter after prefixes and tags is Arabic or Hebrew. A worker cannot import mail/subject.js. */
+const RIGHT_TO_LEFT = /^(?:[a-z]{1,6} ?: *|\[[^\]]*\] *)*\P{L}*[\p{sc=Arabic}\p{sc=Hebrew}]/iu;
 const icon = "/mail/icon.png";
 
 /**
@@ -59,7 +61,9 @@ async function notify({ pushSubscriptionId, verificationCode, changed = {} }) {
   const title = email?.from?.[0]?.name || email?.from?.[0]?.email || texts.get("arrived");
   // Browsers end a subscription whose pushes show nothing.
   const silent = Boolean(email?.keywords.$seen);
-  const options = { icon, body: email?.subject ?? "", tag: email?.id ?? "mail", data: email?.threadId, silent };
+  const body = email?.subject ?? "";
+  const dir = RIGHT_TO_LEFT.test(body) ? "rtl" : "auto";
+  const options = { icon, body, dir, tag: email?.id ?? "mail", data: email?.threadId, silent };
   return worker.registration.showNotification(title, options);
 }
 

@@ -7,6 +7,7 @@ import { Store } from "./store.js";
  * @typedef {object} Settings
  * @property {"system" | "light" | "dark"} theme
  * @property {boolean} conversations whether the list groups messages by thread
+ * @property {boolean} compactList whether rows are lower, without a preview
  * @property {boolean} shortcuts whether single keys run commands
  * @property {boolean} openNext whether the next conversation opens when one leaves the list
  * @property {boolean} plainText whether new messages start without formatting
@@ -22,7 +23,7 @@ import { Store } from "./store.js";
 /** @type {Settings} */
 const DEFAULTS = {
   theme: "system", conversations: true, shortcuts: true, openNext: true, plainText: false, language: "", timeZone: "",
-  browserTimeZone: "UTC", undoSendSeconds: 10, imageSenders: [], mailReminders: false,
+  browserTimeZone: "UTC", undoSendSeconds: 10, imageSenders: [], mailReminders: false, compactList: false,
   labels: [1, 2, 3, 4, 5].map((number) => ({ keyword: `$label${number}` })),
 };
 

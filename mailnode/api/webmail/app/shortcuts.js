@@ -54,6 +54,7 @@ const MAIL = [
     [["s"], "command.flag", () => run("flag")],
     [["I"], "command.read", () => run("read")],
     [["U"], "command.unread", () => run("unread")],
+    [["."], "command.more", showRowMenu],
     [["z"], "common.undo", undo],
   ]],
   ["shortcuts.writing", [
@@ -103,6 +104,12 @@ function step(rows, follows) {
   const index = Math.min(Math.max(cursor.value.index + rows, 0), total - 1);
   if (follows && route.value.thread) openRow(index, { replace: true });
   cursor.set({ index, focus: true });
+}
+
+/** Macs have no key for a context menu. */
+function showRowMenu() {
+  const row = document.activeElement?.closest(".row") ?? document.querySelector(".row.cursor");
+  row?.dispatchEvent(new MouseEvent("contextmenu", { cancelable: true, clientX: -1 }));
 }
 
 function back() {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { attachmentMention } from "../app/compose/mentions.js";
 
-test("an attachment is announced in any of the four languages", () => {
+test("an attachment is announced in any of webmail's languages", () => {
   for (const [text, word] of [
     ["The plan is ATTACHED.", "ATTACHED"],
     ["> Send it\nAnbei der Plan", "Anbei"],
@@ -11,6 +11,10 @@ test("an attachment is announced in any of the four languages", () => {
     ["Te adjunto el plan", "adjunto"],
     ["Voir la pièce\njointe", "pièce jointe"],
     ["(ci-joint)", "ci-joint"],
+    ["In allegato il piano", "allegato"],
+    ["Zie de bijlage", "bijlage"],
+    ["Anexei o plano", "Anexei"],
+    ["資料を添付します", "添付"],
   ]) {
     assert.equal(attachmentMention("Plan", text), word, text);
   }

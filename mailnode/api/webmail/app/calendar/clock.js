@@ -58,8 +58,7 @@ export function formatWhen(when) {
   return format.formatRange(start, Math.max(start, when.isAllDay ? end - 1 : end));
 }
 
-/** Monday where the browser does not know the region's. */
+/** 1 for Monday, and 7 for Sunday. */
 export function firstDayOfWeek() {
-  const region = /** @type {{getWeekInfo?: () => {firstDay: number}}} */ (new Intl.Locale(locale.tag));
-  return region.getWeekInfo?.().firstDay ?? 1;
+  return locale.firstDay;
 }

@@ -12,6 +12,7 @@ import { Recipients } from "../compose/recipients.js";
 import { JmapError } from "../jmap/client.js";
 import { href, route } from "../route.js";
 import { useStore } from "../store.js";
+import { isolated } from "../texts/direction.js";
 import { t } from "../texts/index.js";
 import { Avatar } from "../ui/avatar.js";
 import { openDialog } from "../ui/dialog.js";
@@ -168,7 +169,7 @@ function GroupEditor({ target, original, members, onClose }) {
 
 /** @param {Member} member */
 function describeMember({ name, email }) {
-  if (email) return name ? `${name} <${email}>` : email;
+  if (email) return name ? `${isolated(name)} <${email}>` : email;
   return name ? t("contacts.noAddress", { name }) : t("contacts.unknownMember");
 }
 
@@ -282,13 +283,30 @@ function List() {
     h("li", { class: "collection" }, link(DIRECTORY, t("contacts.directory"))));
 }
 
+/**
+ * A search in all contacts also finds the colleagues who are not among those found. They follow the last page.
+ * @param {string | undefined} id
+ * @param {string} text
+ * @param {number} position
+ * @returns {Promise<{total: number, list: ListedCard[], colleagues: ListedCard[]}>}
+ */
+async function query(id, text, position) {
+  /** @type {{total: number, list: ListedCard[]}[]} */
+  const [own, directory] = await Promise.all([
+    read("Card/query", { id, text, position }),
+    !id && text.trim() ? read("Card/query", { id: DIRECTORY, text }) : { total: 0, list: [] },
+  ]);
+  const known = new Set(own.list.flatMap(({ emails }) => emails.map((email) => email.toLowerCase())));
+  const colleagues = directory.list.filter(({ emails }) => !known.has(emails[0].toLowerCase()));
+  return { ...own, colleagues: position + PAGE < own.total ? [] : colleagues };
+}
+
 function Pane() {
   const [{ book: id, find: text = "" }, all] = [useStore(route), useStore(collections)];
   const [paging, setPaging] = useState({ of: "", position: 0 });
   const of = `${id} ${text}`;
   const position = paging.of === of ? paging.position : 0;
-  /** @type {{value?: {total: number, list: ListedCard[]}, error?: string}} */
-  const { value, error } = useQuery(() => read("Card/query", { id, text, position }), [all, of, position]);
+  const { value, error } = useQuery(() => query(id, text, position), [all, of, position]);
   const book = collectionOf(id ?? "");
   const row = (/** @type {ListedCard} */ card) => {
     const show = () => openDialog(card.displayName, (close) => h(Details, { card, onClose: () => close() }));
@@ -298,6 +316,7 @@ function Pane() {
       h("span", { class: "truncate muted" }, card.isGroup ? t("contacts.group") : card.emails[0]),
       h("bdi", { class: "truncate muted" }, card.organization)));
   };
+  const hint = id || text ? undefined : t("contacts.colleaguesHint");
   const turn = (/** @type {number} */ by) => () => setPaging({ of, position: position + by });
   return h("main", { class: "panes single" },
     h("div", { class: "calendar-bar" },
@@ -308,8 +327,10 @@ function Pane() {
         button(t("calendar.next"), turn(PAGE), { disabled: position + PAGE >= value.total }),
       ],
       problem(error)),
-    value?.total === 0 ? h(Placeholder, { icon: text ? "search" : "user", title: t("contacts.empty") })
-      : h("ul", { class: "contacts" }, value?.list.map(row)));
+    value?.total === 0 && value.colleagues.length === 0
+      ? h(Placeholder, { icon: text ? "search" : "user", title: t("contacts.empty"), text: hint })
+      : h("ul", { class: "contacts" }, value?.list.map(row), value && value.colleagues.length > 0 &&
+        [h("li", null, h("h2", null, t("contacts.directory"))), value.colleagues.map(row)]));
 }
 
 export default { List, Pane, create };

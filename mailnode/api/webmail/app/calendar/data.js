@@ -7,6 +7,7 @@ import { useEffect, useState } from "../../vendor/hooks.js";
 import { describeError } from "../format.js";
 import { JmapError, call, ownAccountId } from "../jmap/client.js";
 import { Store } from "../store.js";
+import { isolated } from "../texts/direction.js";
 import { locale, t } from "../texts/index.js";
 import { confirmAction } from "../ui/dialog.js";
 import { merge } from "./merge.js";
@@ -133,7 +134,7 @@ export function collectionOf(id) {
 /** @param {Collection} collection */
 export function labelOf({ name, kind, isDefault, isOwn, owner }) {
   const own = isDefault && ["Calendar", "Contacts"].includes(name) ? t(`${kind}.title`) : name;
-  return isOwn ? own : `${own} (${owner.name || owner.email})`;
+  return isOwn ? own : `${isolated(own)} (${isolated(owner.name || owner.email)})`;
 }
 
 /** @param {Collection | undefined} collection */

@@ -23,6 +23,15 @@ export function startOfWeek(wall, firstDay) {
 }
 
 /**
+ * ISO 8601: a week starts on Monday, and belongs to the year of its Thursday.
+ * @param {number} wall
+ */
+export function weekNumber(wall) {
+  const thursday = startOfWeek(wall, 1) + 3 * DAY;
+  return Math.floor((thursday - Date.UTC(new Date(thursday).getUTCFullYear(), 0, 1)) / (7 * DAY)) + 1;
+}
+
+/**
  * The first day of a later or an earlier month.
  * @param {number} wall
  * @param {number} months

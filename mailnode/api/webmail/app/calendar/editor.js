@@ -72,7 +72,8 @@ function defaultReminders(calendar, isAllDay) {
 export function describeReminder(minutes) {
   if (minutes === 0) return t("calendar.atStart");
   const [unit, length] = minutes % 1440 === 0 ? ["day", 1440] : minutes % 60 === 0 ? ["hour", 60] : ["minute", 1];
-  const time = Math.abs(minutes / length).toLocaleString(locale.tag, { style: "unit", unit, unitDisplay: "long" });
+  const time = Math.abs(minutes / length)
+    .toLocaleString(locale.language, { style: "unit", unit, unitDisplay: "long" });
   return t(minutes > 0 ? "calendar.before" : "calendar.after", { time });
 }
 

@@ -10,10 +10,11 @@ const UNITS = { DAILY: "day", WEEKLY: "week", MONTHLY: "month", YEARLY: "year" }
 const POSITIONS = /** @type {const} */ ([1, 2, 3, 4, -1]);
 
 /**
- * 4 January 1970 was a Sunday.
+ * In the language of the sentence that it becomes a part of. 4 January 1970 was a Sunday.
  * @param {string} day
  */
-const weekdayName = (day) => formatter({ weekday: "long" }).format((3 + WEEKDAYS.indexOf(day)) * DAY);
+const weekdayName = (day) => new Date((3 + WEEKDAYS.indexOf(day)) * DAY)
+  .toLocaleDateString(locale.language, { weekday: "long", timeZone: "UTC" });
 
 /**
  * Such as "on the first Monday"; empty for a position that has no text.
@@ -47,7 +48,8 @@ export function describeRule(rule, timeZone) {
   const isKnown = Object.keys(others).every((name) => name === "UNTIL") && /^(\d\d?)?$/.test(BYMONTH) &&
     /^\d*$/.test(BYMONTHDAY) && (nth ? describeWeekday(nth) : !BYSETPOS && days.every((day) => WEEKDAYS.includes(day)));
   if (!frequency || !isKnown) return rule && t("repeat.OTHER");
-  const time = (+INTERVAL).toLocaleString(locale.tag, { style: "unit", unit: UNITS[frequency], unitDisplay: "long" });
+  const time = (+INTERVAL)
+    .toLocaleString(locale.language, { style: "unit", unit: UNITS[frequency], unitDisplay: "long" });
   return [
     +INTERVAL > 1 ? t("repeat.every", { time }) : t(`repeat.${frequency}`),
     BYMONTH && formatter({ month: "long" }).format(Date.UTC(1970, +BYMONTH - 1)),

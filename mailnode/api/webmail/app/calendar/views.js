@@ -14,7 +14,7 @@ import { Icon } from "../ui/icon.js";
 import { Placeholder } from "../ui/placeholder.js";
 import { firstDayOfWeek, formatTime, formatWhen, formatter, wallNow, whenOf } from "./clock.js";
 import { collectionOf, colorOf, labelOf } from "./data.js";
-import { DAY, HOUR, MINUTE, bars, cascade, startOfDay, startOfWeek, toText, touches } from "./days.js";
+import { DAY, HOUR, MINUTE, bars, cascade, startOfDay, startOfWeek, toText, touches, weekNumber } from "./days.js";
 import { showEvent } from "./details.js";
 import { creating, draft, holdStill, moving } from "./drag.js";
 import { seemsMovable } from "./move.js";
@@ -49,6 +49,18 @@ const fullDate = (day) => formatter({ dateStyle: "full" }).format(day);
 /** @type {(period: {start: number, end: number}) => string} */
 const formatTimes = ({ start, end }) => (startOfDay(start) === startOfDay(end)
   ? formatter({ timeStyle: "short" }).formatRange(start, end) : `${formatTime(start)} – ${formatTime(end)}`);
+
+/**
+ * Only where weeks start on Monday: elsewhere a row of days is not the week that has the number.
+ * @param {number} day
+ * @param {boolean} isBare without the abbreviation of "week"
+ */
+function weekMark(day, isBare) {
+  const number = weekNumber(day);
+  const name = t("calendar.weekNumber", { number });
+  return firstDayOfWeek() === 1 && h("span", { class: "week-number", role: "img", "aria-label": name, title: name },
+    isBare ? number : t("calendar.weekShort", { number }));
+}
 
 /**
  * @param {Shown} event
@@ -139,6 +151,7 @@ function DayRow({ days, events, lanes, label, clicked, month }) {
   const lane = Math.min(all.find(({ period }) => isDrafted(period))?.lane ?? 0, used - 1);
   return h("div", { class: "day-row", style: { "--days": days.length, "--lanes": used } },
     days.map(cell),
+    month !== undefined && weekMark(days[0], true),
     chosen && !chosen.inHours && bars([chosen], days).map((bar) =>
       draftChip(chosen, place({ ...bar, lane }, chosen.event?.when.isAllDay ?? true))));
 }
@@ -200,7 +213,7 @@ export function Week({ days, events }) {
   const name = t(isDay ? "calendar.day" : "calendar.week");
   const style = { "--days": days.length, "--widths": widths.map((width) => `minmax(0, ${width}fr)`).join(" ") };
   return h("div", { class: isDay ? "week day" : "week", style, ...holdStill },
-    h("div", { class: "week-days" }, week.map(label)),
+    h("div", { class: "week-days" }, weekMark(week[0], false), week.map(label)),
     h("div", { class: "week-head", role: "group", "aria-label": t("calendar.allDay") },
       h(DayRow, { days, events: events.filter(isLong), lanes: Infinity, label: () => null, clicked })),
     h("div", { ref: hours, class: "week-hours", tabIndex: 0, role: "group", "aria-label": name },

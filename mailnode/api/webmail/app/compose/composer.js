@@ -6,6 +6,7 @@
 
 import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
+import { subjectDirection } from "../mail/subject.js";
 import { useStore } from "../store.js";
 import { t } from "../texts/index.js";
 import { confirmAction } from "../ui/dialog.js";
@@ -161,7 +162,8 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
   const names = { role: "dialog", "aria-label": t("compose.title"), tabIndex: -1 };
   return h("section", { ref: root, class: `composer ${size}`, ...names, ...events, onDropCapture: onDrag },
     h("div", { class: "composer-head" },
-      h("h2", { class: "truncate", dir: "auto" }, draft.subject.trim() || t("compose.title")),
+      h("h2", { class: "truncate", dir: subjectDirection(draft.subject) },
+        draft.subject.trim() || t("compose.title")),
       h(IconButton, {
         icon: size === "minimized" ? "up" : "minimize",
         label: t(size === "minimized" ? "compose.restore" : "compose.minimize"),
@@ -182,7 +184,8 @@ export function Composer({ controller, onSend, onClose, onDiscard, attention }) 
       h("div", { class: "composer-row" },
         h("label", { for: "compose-subject" }, t("compose.subject")),
         h("input", {
-          id: "compose-subject", type: "text", dir: "auto", autocomplete: "off", maxLength: 900, value: draft.subject,
+          id: "compose-subject", type: "text", autocomplete: "off", maxLength: 900, value: draft.subject,
+          dir: subjectDirection(draft.subject),
           onInput: (/** @type {Event} */ event) => controller.change({ subject: valueOf(event) }),
         })),
       h("div", { class: "composer-text" },

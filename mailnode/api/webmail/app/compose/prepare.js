@@ -7,6 +7,8 @@
 import { fileName, fullDate } from "../format.js";
 import { JmapError, call, checkSet, currentSession, ownAccountId, request } from "../jmap/client.js";
 import { RECEIPT_TO } from "../mail/cache.js";
+import { forwardSubject, replySubject, subjectDirection } from "../mail/subject.js";
+import { withoutIsolates } from "../texts/direction.js";
 import { t } from "../texts/index.js";
 import { nameOf } from "../views/content.js";
 import { formatAddress, parseMailto, replyRecipients, unique } from "./addresses.js";
@@ -225,7 +227,7 @@ function answer(source, accountId, mode, context) {
     const whole = { key: "message", name, type: "message/rfc822", size: source.size, cid: null };
     return {
       ...draft,
-      subject: /^\s*fwd?:/i.test(subject) ? subject : `Fwd: ${subject}`.trim(),
+      subject: forwardSubject(subject),
       quote: mode === "attach" ? "" : forwardHeader(source) + (isWhole ? "" : body),
       attachments: isWhole ? [{ ...whole, blobId: source.blobId, savedBlobId: null }] : attachments,
       references,
@@ -235,12 +237,13 @@ function answer(source, accountId, mode, context) {
   // In a shared mailbox its own address gets no copy, but its owner can be answered.
   const isOwn = (/** @type {Address} */ address) => ownIdentity(identities, address) !== undefined;
   const { to, cc } = replyRecipients(source, mode === "replyAll", isOwn);
-  const attribution = t("compose.wrote", { date: dateOf(source), author: addressList(source.from) });
+  const attribution =
+    withoutIsolates(t("compose.wrote", { date: dateOf(source), author: addressList(source.from) }));
   return {
     ...draft,
     to,
     cc: unique(cc, shared.map((email) => ({ email }))),
-    subject: /^\s*re:/i.test(subject) ? subject : `Re: ${subject}`.trim(),
+    subject: replySubject(subject),
     quote: `${EMPTY_LINE}${line(attribution)}<blockquote type="cite">${body}</blockquote>`,
     attachments: attachments.filter(({ cid }) => cid),
     inReplyTo: source.messageId,
@@ -254,11 +257,13 @@ function forwardHeader(source) {
   const fields = [
     [t("compose.from"), addressList(source.from)],
     [t("compose.date"), dateOf(source)],
-    [t("compose.subject"), source.subject],
+    [t("compose.subject"), source.subject, subjectDirection(source.subject)],
     [t("compose.to"), addressList(source.to)],
     [t("compose.cc"), addressList(source.cc)],
   ];
-  const lines = fields.filter(([, value]) => value).map(([name, value]) => line(`${name}: ${value}`));
+  const lines = fields.filter(([, value]) => value).map(([name, value, direction]) => (direction === "rtl"
+    ? `<div dir="ltr">${escapeHtml(`${name}: `)}<span dir="rtl">${escapeHtml(`${value}`)}</span></div>`
+    : line(`${name}: ${value}`)));
   return [EMPTY_LINE, line(t("compose.forwardedHeading")), ...lines, EMPTY_LINE].join("");
 }
 

@@ -5,6 +5,7 @@
 import { h } from "../../vendor/preact.js";
 import { fullDate } from "../format.js";
 import { call } from "../jmap/client.js";
+import { subjectDirection } from "../mail/subject.js";
 import { t } from "../texts/index.js";
 import { openDialog } from "../ui/dialog.js";
 import { toast } from "../ui/toast.js";
@@ -17,12 +18,14 @@ export async function showScheduled(submissions) {
   const ids = submissions.map(({ emailId }) => emailId);
   /** @type {GetResponse<EmailSummary>} */
   const { list } = await call("Email/get", { accountId: context.accountId, ids, properties: ["subject"] });
+  const heading = (/** @type {string | null | undefined} */ subject) =>
+    h("strong", { dir: subjectDirection(subject) }, subject || t("list.noSubject"));
   /** @type {Submission | undefined} */
   const chosen = await openDialog(t("scheduled.count", { count: ids.length }), (close) =>
     h("ul", { class: "scheduled" }, submissions.map((each) =>
       h("li", null,
         h("div", { class: "spacer" },
-          h("strong", { dir: "auto" }, list.find(({ id }) => id === each.emailId)?.subject || t("list.noSubject")),
+          heading(list.find(({ id }) => id === each.emailId)?.subject),
           h("p", { class: "muted" }, fullDate(each.sendAt))),
         h("button", { type: "button", class: "button", onClick: () => close(each) }, t("scheduled.cancel"))))));
   if (chosen) await unschedule([chosen]);

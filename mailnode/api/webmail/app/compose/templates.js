@@ -5,6 +5,7 @@
 import { h } from "../../vendor/preact.js";
 import { request, resultOf } from "../jmap/client.js";
 import { namedFolder, requireFolder } from "../mail/folders.js";
+import { subjectDirection } from "../mail/subject.js";
 import { t } from "../texts/index.js";
 import { openDialog } from "../ui/dialog.js";
 import { toast } from "../ui/toast.js";
@@ -49,7 +50,8 @@ export async function insertTemplate(controller, editor) {
     ? h("p", null, t("template.none"))
     : list.map(({ id, subject, preview }) =>
       h("button", { type: "button", class: "menu-item", onClick: () => close(id) },
-        h("bdi", { class: "truncate" }, subject || preview || t("list.noSubject")))));
+        h("bdi", { class: "truncate", dir: subjectDirection(subject || preview) },
+          subject || preview || t("list.noSubject")))));
   if (!emailId) return;
   const template = await prepareDraft({ mode: "draft", accountId, emailId }, controller.context);
   const { subject, attachments, text } = controller.draft;

@@ -26,6 +26,14 @@ const STATES = new Map([
 export class SearchError extends Error {}
 
 /**
+ * The matches of `TERM`.
+ * @param {string} text
+ */
+export function searchTerms(text) {
+  return [...text.replace(/[“”„]/g, '"').matchAll(TERM)];
+}
+
+/**
  * All terms must match; OR joins its two neighbours. Trash and Junk are searched only if `in:` asks for them.
  * @param {string} text
  * @param {NamedFolder[]} folders
@@ -34,7 +42,7 @@ export class SearchError extends Error {}
  * @returns {Filter}
  */
 export function parseSearch(text, folders, username = "me", labels = []) {
-  const terms = [...text.replace(/[“”„]/g, '"').matchAll(TERM)];
+  const terms = searchTerms(text);
   let namesFolder = false;
   /** @type {(depth: number, outerOperator: string) => Filter[]} */
   const parseGroup = (depth, outerOperator) => {

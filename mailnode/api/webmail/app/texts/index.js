@@ -1,15 +1,26 @@
-// The text catalogue. English is built in; the model-translated languages load on demand.
+// The text catalogue. English is built in; the machine-translated languages load on demand.
 
 import calendar from "./calendar.js";
 import compose from "./compose.js";
+import { isolated } from "./direction.js";
 import mail from "./mail.js";
+import { regionalFormats } from "./region.js";
 
-export const LANGUAGES = { en: "English", de: "Deutsch", es: "Español", fr: "Français" };
-const ENGLISH = { ...mail, ...compose, ...calendar };
+/** Each but English is the file of that name in this directory. */
+export const LANGUAGES = {
+  en: "English", de: "Deutsch", es: "Español", fr: "Français", it: "Italiano", nl: "Nederlands", pt: "Português",
+  ja: "日本語",
+};
+export const ENGLISH = { ...mail, ...compose, ...calendar };
 const CATALOGUE = { ...ENGLISH };
 
-/** `tag` has the browser's region, if that is for the language. Without a `timeZone`, the browser's applies. */
-export const locale = { language: "en", tag: "en", timeZone: /** @type {string | undefined} */ (undefined) };
+/**
+ * `language` is for words, and `tag` for dates and numbers, whose language may be one that we lack. Without a
+ * `timeZone`, the browser's applies.
+ */
+export const locale = {
+  language: "en", tag: "en", firstDay: 1, timeZone: /** @type {string | undefined} */ (undefined),
+};
 let plurals = new Intl.PluralRules("en");
 
 /**
@@ -24,7 +35,7 @@ export async function setLocale(wanted) {
   Object.assign(CATALOGUE, translation ? translation.default : ENGLISH);
   locale.language = translation ? language : "en";
   plurals = new Intl.PluralRules(locale.language);
-  locale.tag = navigator.languages.find((tag) => primary(tag) === locale.language) ?? locale.language;
+  Object.assign(locale, regionalFormats(locale.language, primary(wanted.language) === language, navigator.languages));
   try {
     locale.timeZone = Intl.DateTimeFormat("en", { timeZone: wanted.timeZone }).resolvedOptions().timeZone;
   } catch {
@@ -36,7 +47,7 @@ export async function setLocale(wanted) {
 
 /**
  * Returns a text with its `{name}` placeholders filled in. An entry with plural forms (`one`, `other` and the other
- * CLDR categories) is selected by the value `count`.
+ * CLDR categories) is selected by the value `count`. Each value keeps its own direction.
  * @param {TextKey} key
  * @param {Record<string, string | number>} [values]
  * @returns {string}
@@ -45,5 +56,5 @@ export function t(key, values = {}) {
   /** @type {string | Record<string, string>} */
   const entry = CATALOGUE[key];
   const text = typeof entry === "string" ? entry : (entry[plurals.select(Number(values.count))] ?? entry.other);
-  return text.replace(/\{(\w+)\}/g, (_, name) => values[name]?.toLocaleString(locale.tag) ?? "");
+  return text.replace(/\{(\w+)\}/g, (_, name) => isolated(values[name]?.toLocaleString(locale.tag) ?? ""));
 }

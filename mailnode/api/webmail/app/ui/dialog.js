@@ -89,7 +89,7 @@ export function Dialog({ title, onClose, class: extra = "", children }) {
   const events = { onClose: dismiss, onKeyDown, onKeyDownCapture };
   return h("dialog", { ref, class: `dialog ${extra}`, "aria-label": title, ...events },
     h("div", { class: "dialog-head" },
-      h("h2", null, title),
+      h("h2", null, h("bdi", null, title)),
       h(IconButton, { icon: "close", label: t("common.close"), onClick: dismiss })),
     h("div", { class: "dialog-body" }, children));
 }

@@ -1,10 +1,10 @@
-// A button that opens a menu (WAI-ARIA menu button pattern).
+// Menus: from a button (WAI-ARIA menu button pattern), and context menus.
 
 /** @import { ComponentChildren } from "../../vendor/preact.js" */
 /** @import { IconName } from "./icon.js" */
 
 import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
-import { Fragment, h } from "../../vendor/preact.js";
+import { Fragment, h, render } from "../../vendor/preact.js";
 import { Icon } from "./icon.js";
 
 const MARGIN_PX = 8;
@@ -42,8 +42,49 @@ export function Menu({ label, items, heading, class: className = "icon-button", 
       h(Popup, { label, heading, items: shown, anchor: button.current, onClose: () => setOpen(false) }));
 }
 
-/** @param {{label: string, heading?: string, items: MenuItem[], anchor: HTMLElement, onClose: () => void}} props */
-function Popup({ label, heading, items, anchor, onClose }) {
+/** Closes the context menu, if one is open. */
+let closeContextMenu = () => {};
+
+/**
+ * Answers a `contextmenu` event on an element with a link. Shift and a right click open the browser's own menu.
+ * @param {MouseEvent} event
+ * @param {string} label the menu's accessible name
+ * @param {MenuItems} items
+ */
+export function openContextMenu(event, label, items) {
+  const owner = /** @type {HTMLElement} */ (event.currentTarget);
+  const [anchor, shown] = [owner.querySelector("a"), items.filter((item) => !!item)];
+  if (!anchor || shown.length === 0 || (event.shiftKey && event.button === 2)) return;
+  event.preventDefault();
+  closeContextMenu();
+  const { left, right, top, bottom } = owner.getBoundingClientRect();
+  const { clientX: x, clientY: y } = event;
+  // From the keyboard, the event may have no position.
+  const isInside = x >= left && x <= right && y >= top && y <= bottom;
+  const at = isInside ? new DOMRect(x, y) : new DOMRect((left + right) / 2, (top + bottom) / 2);
+  // Not within the owner, which may be scrolled out of the list.
+  const container = (owner.closest("main, nav") ?? document.body).appendChild(document.createElement("div"));
+  container.style.display = "contents";
+  owner.dataset.hasMenu = "";
+  closeContextMenu = () => {
+    closeContextMenu = () => {};
+    delete owner.dataset.hasMenu;
+    render(null, container);
+    container.remove();
+  };
+  render(h(Popup, { label, items: shown, anchor, at, onClose: () => closeContextMenu() }), container);
+}
+
+/**
+ * @param {object} props
+ * @param {string} props.label
+ * @param {string} [props.heading]
+ * @param {MenuItem[]} props.items
+ * @param {HTMLElement} props.anchor gets the focus back
+ * @param {DOMRect} [props.at] where a context menu opens
+ * @param {() => void} props.onClose
+ */
+function Popup({ label, heading, items, anchor, at: point, onClose }) {
   const ref = useRef(/** @type {HTMLDivElement | null} */ (null));
   const entries = () => [.../** @type {NodeListOf<HTMLElement>} */ (ref.current?.querySelectorAll(".menu-item") ?? [])];
 
@@ -52,16 +93,16 @@ function Popup({ label, heading, items, anchor, onClose }) {
     if (!menu) return undefined;
     // The top layer is not clipped by scrolling ancestors.
     menu.showPopover();
-    place(menu, anchor.getBoundingClientRect());
+    place(menu, point ?? anchor.getBoundingClientRect());
     entries()[0]?.focus();
     /** @param {Event} event */
     const closeIfOutside = ({ target }) => {
-      if (!(target instanceof Node && (menu.contains(target) || anchor.contains(target)))) onClose();
+      if (!(target instanceof Node && (menu.contains(target) || (!point && anchor.contains(target))))) onClose();
     };
     const listening = new AbortController();
     document.addEventListener("pointerdown", closeIfOutside, { signal: listening.signal });
     // A click into a message's frame arrives only as the window's loss of focus.
-    for (const type of ["blur", "resize"]) addEventListener(type, onClose, { signal: listening.signal });
+    for (const type of ["blur", "resize", "popstate"]) addEventListener(type, onClose, { signal: listening.signal });
     return () => listening.abort();
   }, []);
 
@@ -94,7 +135,8 @@ function Popup({ label, heading, items, anchor, onClose }) {
     if (href) return h("a", { ...shared, href, download }, content);
     return h("button", { ...shared, type: "button" }, content);
   };
-  return h("div", { ref, class: "menu", popover: "manual", onKeyDown },
+  const onContextMenu = (/** @type {Event} */ event) => point && event.preventDefault();
+  return h("div", { ref, class: "menu", popover: "manual", onKeyDown, onContextMenu },
     heading && h("p", { class: "menu-heading" }, heading),
     h("div", { role: "menu", "aria-label": label }, items.map(entry)));
 }
@@ -107,7 +149,9 @@ function Popup({ label, heading, items, anchor, onClose }) {
 function place(menu, anchor) {
   const { width, height } = menu.getBoundingClientRect();
   const left = anchor.left + width + MARGIN_PX < innerWidth ? anchor.left : anchor.right - width;
-  const top = anchor.bottom + height + MARGIN_PX < innerHeight ? anchor.bottom + 4 : anchor.top - height - 4;
+  // Beside a point, there is no button to keep uncovered.
+  const raised = anchor.height > 0 ? anchor.top - height - 4 : innerHeight - height - MARGIN_PX;
+  const top = anchor.bottom + height + MARGIN_PX < innerHeight ? anchor.bottom + 4 : raised;
   menu.style.left = `${Math.max(left, MARGIN_PX)}px`;
   menu.style.top = `${Math.max(top, MARGIN_PX)}px`;
 }

@@ -7,6 +7,7 @@ import { connection, currentSession, retryNow } from "../jmap/client.js";
 import { view } from "../mail/view.js";
 import { currentApp, route } from "../route.js";
 import { useStore } from "../store.js";
+import { isolated } from "../texts/direction.js";
 import { t } from "../texts/index.js";
 import { Icon } from "../ui/icon.js";
 import { useLoaded } from "../ui/loaded.js";
@@ -63,7 +64,7 @@ export function App() {
   const unread = shown.folder?.unreadEmails ?? 0;
   useEffect(() => {
     const title = unread > 0 ? t("app.unreadTitle", { title: shown.title, count: unread }) : shown.title;
-    document.title = `${app ? t(`${app}.title`) : title} · ${currentSession().username}`;
+    document.title = `${app ? t(`${app}.title`) : isolated(title)} · ${currentSession().username}`;
   }, [shown.title, unread, app]);
   useLayoutEffect(() => route.subscribe(() => setDrawerOpen(false)), []);
 

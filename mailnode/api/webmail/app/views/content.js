@@ -6,6 +6,7 @@ import { useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
 import { fileName, formatSize, fullDate } from "../format.js";
 import { downloadUrl } from "../jmap/client.js";
+import { subjectDirection } from "../mail/subject.js";
 import { MessageBody, Notice, action } from "../safety/message-body.js";
 import { t } from "../texts/index.js";
 import { Icon } from "../ui/icon.js";
@@ -130,7 +131,7 @@ export function Details({ email }) {
   const fields = /** @type {const} */ (["from", "replyTo", "to", "cc", "bcc"]);
   return h("dl", { class: "message-details" },
     fields.map((field) => !!email[field]?.length && entry(t(`message.${field}`), email[field]?.map(address))),
-    entry(t("message.subject"), h("bdi", null, email.subject)),
+    entry(t("message.subject"), h("bdi", { dir: subjectDirection(email.subject) }, email.subject)),
     entry(t("message.date"), fullDate(email.sentAt ?? email.receivedAt)),
     entry(t("message.size"), formatSize(email.size)));
 }

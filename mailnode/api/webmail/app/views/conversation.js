@@ -14,6 +14,7 @@ import {
 import { perform } from "../mail/changes.js";
 import { rowsTarget, setKeyword } from "../mail/commands.js";
 import { foldersOfEmail } from "../mail/folders.js";
+import { subjectDirection } from "../mail/subject.js";
 import { mailChanged, openEmails, openKey, openRow, view } from "../mail/view.js";
 import { listRoute, navigate, route } from "../route.js";
 import { useStore } from "../store.js";
@@ -198,7 +199,8 @@ function Messages({ accountId, emails }) {
   const hasOthers = [...(latest?.to ?? []), ...(latest?.cc ?? [])].some(({ email }) => email.toLowerCase() !== own);
   const group = { tabIndex: 0, role: /** @type {const} */ ("group"), "aria-labelledby": "conversation-subject" };
   return h("div", { ref, class: "conversation", ...group },
-    h("h2", { id: "conversation-subject", dir: "auto" }, emails[0].subject?.trim() || t("list.noSubject")),
+    h("h2", { id: "conversation-subject", dir: subjectDirection(emails[0].subject) },
+      emails[0].subject?.trim() || t("list.noSubject")),
     labelTags(emails),
     h("div", { class: "messages" }, items),
     h("div", { class: "answers" }, answer("reply"), hasOthers && answer("replyAll"), answer("forward")),

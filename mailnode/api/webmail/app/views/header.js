@@ -12,7 +12,7 @@ import { t } from "../texts/index.js";
 import { Avatar } from "../ui/avatar.js";
 import { Icon, IconButton } from "../ui/icon.js";
 import { Menu } from "../ui/menu.js";
-import { toast } from "../ui/toast.js";
+import { showError, toast } from "../ui/toast.js";
 import { showSettings } from "./settings.js";
 
 /** @type {[string, TextKey][]} */
@@ -72,6 +72,8 @@ function SearchField({ app }) {
     };
     return h("li", { onMouseDown }, h("code", null, term.trim()), h("span", null, t(description)));
   };
+  const showForm = () => import("./search-form.js")
+    .then(({ askForSearch }) => askForSearch(text)).then((wanted) => wanted !== undefined && go(wanted), showError);
   const label = t(app ? `${app}.search` : "search.label");
   return h("form", { class: "search", role: "search", onSubmit },
     h(Icon, { name: "search" }),
@@ -81,6 +83,7 @@ function SearchField({ app }) {
       onKeyDown: (/** @type {KeyboardEvent} */ { key }) => key === "Escape" && input.current?.blur(),
     }),
     text !== "" && h(IconButton, { icon: "close", label: t("search.clear"), onClick: () => go("") }),
+    !app && h(IconButton, { icon: "filter", label: t("search.form"), onClick: showForm }),
     !app && /(^|\s)$/.test(text) && h("ul", { class: "search-hints" }, SEARCH_HINTS.map(hint)));
 }
 

@@ -9,18 +9,20 @@ import { revision } from "../mail/cache.js";
 import { selectionTarget } from "../mail/commands.js";
 import { NO_SELECTION, cursor, openKey, selectAll, selectedCount, selection, view } from "../mail/view.js";
 import { listRoute, navigate, route } from "../route.js";
+import { settings } from "../settings.js";
 import { useStore } from "../store.js";
 import { t } from "../texts/index.js";
 import { Icon } from "../ui/icon.js";
 import { Menu } from "../ui/menu.js";
 import { Loading, Placeholder } from "../ui/placeholder.js";
+import { Splitter } from "../ui/splitter.js";
 import { folderIcon } from "./folder-dialogs.js";
 import { geometry } from "./geometry.js";
 import { Row } from "./row.js";
 import { folderMenu } from "./sidebar.js";
 import { Commands } from "./toolbar.js";
 
-const ROW_HEIGHT_REM = 5;
+const [ROW_HEIGHT_REM, COMPACT_ROW_HEIGHT_REM] = [5, 3];
 /** Rows that are rendered beyond each edge. */
 const OVERSCAN_ROWS = 4;
 
@@ -28,6 +30,7 @@ export function ListPane() {
   const { title, folder, list, problem } = useStore(view);
   useStore(revision);
   useStore(selection);
+  const { compactList: isCompact } = useStore(settings);
   const count = selectedCount();
   const total = list?.total ?? 0;
 
@@ -38,7 +41,7 @@ export function ListPane() {
       return h(Placeholder, { icon: "warning", title: t("list.failed"), text, onRetry: () => list.refresh() });
     }
     if (!list || list.total === null) return h(Loading, null);
-    if (total > 0) return h(Rows, { key: JSON.stringify(list.query), list });
+    if (total > 0) return h(Rows, { key: JSON.stringify([list.query, isCompact]), list, isCompact });
     if (!folder) return h(Placeholder, { icon: "search", title: t("search.nothing"), text: t("search.nothingHint") });
     return h(Placeholder, { icon: folderIcon(folder), title: t("list.empty", { name: title }) });
   };
@@ -73,14 +76,16 @@ export function ListPane() {
       })),
     list?.incomplete && h("p", { class: "list-note", role: "status" },
       t(list.incomplete.outdatedIndex > 0 ? "search.outdated" : "search.pendingFiles")),
-    content());
+    content(),
+    h(Splitter, { name: "list" }));
 }
 
-/** @param {{list: MessageList}} props */
-function Rows({ list }) {
+/** @param {{list: MessageList, isCompact: boolean}} props */
+function Rows({ list, isCompact }) {
   const ref = useRef(/** @type {HTMLDivElement | null} */ (null));
   const [position, setPosition] = useState({ scrollTop: 0, viewport: innerHeight });
-  const rowHeight = useMemo(() => ROW_HEIGHT_REM * parseFloat(getComputedStyle(document.documentElement).fontSize), []);
+  const rem = useMemo(() => parseFloat(getComputedStyle(document.documentElement).fontSize), []);
+  const rowHeight = (isCompact ? COMPACT_ROW_HEIGHT_REM : ROW_HEIGHT_REM) * rem;
   const at = useStore(cursor);
   useStore(route);
   const { viewport } = position;
@@ -137,7 +142,8 @@ function Rows({ list }) {
     rows.push(h(Row, { key: list.keyAt(index) ?? `row-${index}`, list, index, style, hasCursor: index === at.index }));
   }
   const style = { height: `${height}px`, "--row-height": `${rowHeight}px` };
-  return h("div", { ref, class: "rows", onScroll: measure }, h("ul", { style }, rows));
+  return h("div", { ref, class: isCompact ? "rows compact-rows" : "rows", onScroll: measure },
+    h("ul", { style }, rows));
 }
 
 /**

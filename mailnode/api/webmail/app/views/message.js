@@ -23,6 +23,7 @@ import { useLoaded } from "../ui/loaded.js";
 import { Menu } from "../ui/menu.js";
 import { showError } from "../ui/toast.js";
 import { Content, Details, viewPart } from "./content.js";
+import { answerItems, senderItems } from "./mail-menu.js";
 import { badge, nameList, shortName } from "./row.js";
 
 const MAX_RECIPIENT_NAMES = 20;
@@ -32,7 +33,7 @@ export function Message({ accountId, email, isExpanded, onToggle }) {
   const [showsDetails, setShowsDetails] = useState(false);
   const sender = email.from?.[0];
   const isDraft = email.keywords.$draft;
-  /** @param {"reply" | "replyAll" | "forward" | "attach" | "draft"} mode */
+  /** @param {"reply" | "attach" | "draft"} mode */
   const compose = (mode) => () => openComposer({ mode, accountId, emailId: email.id });
   const unsubscribe = () =>
     import("../mail/unsubscribe.js").then((module) => module.unsubscribe(accountId, email)).catch(showError);
@@ -47,7 +48,6 @@ export function Message({ accountId, email, isExpanded, onToggle }) {
     const name = `${fileName(email.subject).slice(0, 100)}.eml`;
     const original = downloadUrl(accountId, { blobId: email.blobId, name, type: "message/rfc822" });
     const report = () => reportPhishing(accountId, email.id).then(onReported, showError);
-    const search = () => navigate({ ...listRoute(), search: `from:${sender?.email}` });
     const addSender = () =>
       import("../calendar/contacts.js").then(({ addContact }) => sender && addContact(sender)).catch(showError);
     const list = /<(.+)>/.exec(email[LIST_ID] ?? "")?.[1];
@@ -55,14 +55,12 @@ export function Message({ accountId, email, isExpanded, onToggle }) {
     const { blobId, size } = email, type = "text/plain";
     const source = { blobId, size, name: `${name}.txt`, type, partId: null, disposition: null, cid: null };
     return [
-      !isDraft && { label: t("command.reply"), icon: "reply", run: compose("reply") },
-      !isDraft && { label: t("command.replyAll"), icon: "replyAll", run: compose("replyAll") },
-      !isDraft && { label: t("command.forward"), icon: "forward", run: compose("forward") },
+      ...answerItems(accountId, email),
       !isDraft && { label: t("command.attach"), icon: "attachment", run: compose("attach") },
       commands.flag,
       commands.label,
       commands.delete && { ...commands.delete, label: t("message.delete") },
-      sender && { label: t("message.findFromSender"), icon: "search", run: search },
+      ...senderItems(accountId, email),
       sender && !isDraft && { label: t("message.addSender"), icon: "user", run: addSender },
       accountId === ownAccountId() && { label: t("message.filter"), icon: "filter", href: filter },
       { label: t("message.print"), icon: "print", run: () => printMessage(email.id) },

@@ -8,6 +8,7 @@ import { call, checkSet, connection, ownAccountId, request, resultOf } from "../
 import { action } from "../safety/message-body.js";
 import { recall, remember } from "../settings.js";
 import { Store, useStore } from "../store.js";
+import { isolated } from "../texts/direction.js";
 import { locale, t } from "../texts/index.js";
 import { Icon } from "../ui/icon.js";
 import { showError } from "../ui/toast.js";
@@ -78,8 +79,8 @@ function localised({ id, title, text, parts }) {
   const names = parts.components?.map((component) => t(`notice.${component}`));
   return {
     id,
-    title: names ? t("notice.problems", { components: new Intl.ListFormat(locale.tag).format(names) }) : title,
-    text: `${end ? t("notice.maintenance", { start, end }) : t("notice.since", { start })} ${parts.update}`,
+    title: names ? t("notice.problems", { components: new Intl.ListFormat(locale.language).format(names) }) : title,
+    text: `${end ? t("notice.maintenance", { start, end }) : t("notice.since", { start })} ${isolated(parts.update)}`,
   };
 }
 
@@ -113,6 +114,6 @@ export function Notices() {
     notices.filter(({ id }) => !dismissed.includes(id)).map(localised).map(({ id, title, text }) =>
     h("p", { key: id },
       h(Icon, { name: "warning" }),
-      h("span", null, h("strong", null, title), " · ", text),
+      h("span", null, h("strong", null, h("bdi", null, title)), " · ", text),
       h("button", { type: "button", class: "link-button", onClick: () => dismiss(id) }, t("notice.dismiss")))));
 }

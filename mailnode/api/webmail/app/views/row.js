@@ -11,6 +11,7 @@ import { currentSession } from "../jmap/client.js";
 import { commandsFor, rowsTarget, selectionTarget } from "../mail/commands.js";
 import { foldersOfEmail } from "../mail/folders.js";
 import { snippetPieces } from "../mail/search.js";
+import { subjectDirection } from "../mail/subject.js";
 import {
   conversationEmails, isSelected, openKey, openRow, rowRoute, selectedCount, toggleRow, view,
 } from "../mail/view.js";
@@ -18,7 +19,9 @@ import { href } from "../route.js";
 import { t } from "../texts/index.js";
 import { Avatar } from "../ui/avatar.js";
 import { Icon, IconButton } from "../ui/icon.js";
+import { openContextMenu } from "../ui/menu.js";
 import { labelTags } from "./labels.js";
+import { rowItems } from "./mail-menu.js";
 import { dragged } from "./sidebar.js";
 import { followSwipe } from "./swipe.js";
 
@@ -115,7 +118,9 @@ export function Row({ list, index, style, hasCursor }) {
   };
   const pick = (/** @type {MouseEvent} */ { shiftKey }) => toggleRow(index, shiftKey);
   const onPointerDown = (/** @type {PointerEvent} */ event) => followSwipe(event, key);
-  return h("li", { class: ["row", ...classes].join(" "), onPointerDown, ...place },
+  const onContextMenu = (/** @type {MouseEvent} */ event) =>
+    openContextMenu(event, t("folder.menu", { name: subject }), rowItems(key, email, emails));
+  return h("li", { class: ["row", ...classes].join(" "), onPointerDown, onContextMenu, ...place },
     h("span", { class: "row-pick" },
       h("input", { type: "checkbox", checked: selected, "aria-label": t("list.select", { subject }), onClick: pick }),
       h(Avatar, { address: (outgoing ? email.to : email.from)?.[0] }),
@@ -133,7 +138,8 @@ export function Row({ list, index, style, hasCursor }) {
         emails.some(({ hasAttachment }) => hasAttachment) && badge("attachment", t("list.hasAttachment")),
         h("time", { dateTime: email.receivedAt, title: fullDate(email.receivedAt) }, shortDate(email.receivedAt))),
       h("span", { class: "row-line" },
-        h("span", { class: "row-subject truncate", dir: "auto" }, highlighted(snippet?.subject, subject)),
+        h("span", { class: "row-subject truncate", dir: subjectDirection(subject) },
+          highlighted(snippet?.subject, subject)),
         labelTags(here, MAX_LABELS),
         !folder && h("bdi", { class: "tag truncate" }, foldersOfEmail(accountId, email)[0]?.label)),
       h("span", { class: "row-preview truncate", dir: "auto" }, highlighted(snippet?.preview, email.preview))),

@@ -67,7 +67,7 @@ function SettingsForm() {
       h("select", { id: `setting-${key}`, class: "input", onChange },
         options.map(([value, text]) => h("option", { selected: value === current[key] }, text))));
   };
-  /** @param {"conversations" | "shortcuts" | "openNext" | "plainText" | "mailReminders"} key */
+  /** @param {"conversations" | "compactList" | "shortcuts" | "openNext" | "plainText" | "mailReminders"} key */
   const toggle = (key) => h("label", { class: "check" },
     h("input", { type: "checkbox", checked: current[key], onChange: () => save({ [key]: !current[key] }) }),
     t(`settings.${key}`));
@@ -91,7 +91,8 @@ function SettingsForm() {
         choice("undoSendSeconds", UNDO_SECONDS.map((count) => {
           return [count, count ? t("settings.seconds", { count }) : t("settings.off")];
         }))),
-      h("div", null, toggle("conversations"), toggle("openNext"), toggle("plainText"), toggle("shortcuts"),
+      h("div", null, toggle("conversations"), toggle("compactList"), toggle("openNext"), toggle("plainText"),
+        toggle("shortcuts"),
         "PushManager" in window && h("label", { class: "check" },
           h("input", { type: "checkbox", checked: isNotified, onChange: toggleNotifications }), t("push.setting")),
         toggle("mailReminders")),
@@ -106,6 +107,7 @@ function SettingsForm() {
       h("p", { class: "settings-links" },
         h("a", { href: "/account/out-of-office" }, t("account.outOfOffice")),
         h("a", { href: "/account/filters" }, t("account.filters")),
+        h("a", { href: "/account/senders" }, t("account.senders")),
         h("a", { href: "/account/sharing" }, t("account.sharing")),
         h("a", { href: "/account/security" }, t("account.security")))));
 }

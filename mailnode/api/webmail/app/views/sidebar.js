@@ -20,7 +20,8 @@ import { recall, remember } from "../settings.js";
 import { Store, useStore } from "../store.js";
 import { t } from "../texts/index.js";
 import { Icon, IconButton } from "../ui/icon.js";
-import { Menu } from "../ui/menu.js";
+import { Menu, openContextMenu } from "../ui/menu.js";
+import { Splitter } from "../ui/splitter.js";
 import { showError } from "../ui/toast.js";
 import { deleteFolder, editFolder, folderIcon } from "./folder-dialogs.js";
 import { LabelList } from "./labels.js";
@@ -127,7 +128,9 @@ function FolderRow({ folder, isCurrent, isCollapsed }) {
     "aria-expanded": !isCollapsed,
     onClick: () => toggleCollapsed(id),
   };
-  return h("li", { class: `folder${isDropTarget ? " drop-target" : ""}`, style, ...dropping },
+  const menu = { label: t("folder.menu", { name: label }), items: folderMenu(folder) };
+  const onContextMenu = (/** @type {MouseEvent} */ event) => openContextMenu(event, menu.label, menu.items);
+  return h("li", { class: `folder${isDropTarget ? " drop-target" : ""}`, style, onContextMenu, ...dropping },
     folder.hasChildren && h("button", { type: "button", class: "expander", ...expander },
       h(Icon, { name: isCollapsed ? "right" : "down" })),
     h("a", link,
@@ -136,7 +139,7 @@ function FolderRow({ folder, isCurrent, isCollapsed }) {
       count > 0 && h("span", { class: `count${role === "drafts" || role === "junk" ? " quiet" : ""}` },
         formatNumber(count),
         role !== "drafts" && h("span", { class: "visually-hidden" }, ` ${t("folder.unread")}`))),
-    h(Menu, { label: t("folder.menu", { name: label }), items: folderMenu(folder) }));
+    h(Menu, menu));
 }
 
 /** @param {{accountId: Id, name: string}} props */
@@ -234,5 +237,6 @@ export function Sidebar({ isDrawer, onClose }) {
     h("div", { class: "accounts" },
       accounts.map(([id, { name }]) => h(AccountFolders, { key: id, accountId: id, name })),
       h(LabelList, null)),
-    h(QuotaMeter, null));
+    h(QuotaMeter, null),
+    h(Splitter, { name: "sidebar" }));
 }
