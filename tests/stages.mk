@@ -118,6 +118,10 @@ $(E2E_DEV): packages cluster axe-core node-tools python-tools
 	export QUORUMAIL_E2E=dev $(WITH_S3) $(WITH_NODE); \
 	$(call pytest,$(SELECTED) $(UPGRADE:%=--ignore=%) -n $(E2E_WORKERS) --dist loadfile)
 
+.PHONY: screenshots
+screenshots: packages build ## Takes the screenshots of the user guides again; the next build embeds them
+	$(PYTHON) tests/e2e/screenshots.py
+
 # Built once and cached; before the suite, because the build would starve the tests beside it.
 .PHONY: released-programs
 released-programs: packages

@@ -2,6 +2,7 @@
 //! who cannot log in.
 
 mod feedback;
+mod images;
 
 use std::{sync::Arc, time::Duration};
 
@@ -83,6 +84,7 @@ pub(crate) fn routes() -> Router<Arc<Portal>> {
         .route("/help", get(async || Redirect::permanent(PATH)))
         .route(PATH, get(index))
         .route("/help/feedback", get(feedback::show).post(feedback::submit))
+        .route("/help/images/{name}", get(images::show))
         .route("/help/{slug}", get(show))
 }
 
