@@ -97,16 +97,20 @@ mod tests {
     }
 
     #[test]
-    fn the_application_is_under_300_kib_compressed_and_the_pdf_library_under_700() {
+    fn the_application_in_one_language_is_under_280_kib_compressed_and_the_pdf_library_under_700() {
         // PDF.js is loaded only when a PDF is opened.
         let (pdf, own): (Vec<_>, Vec<_>) = ASSETS.iter().chain([&PAGE]).partition(|asset| {
             asset.path.starts_with("vendor/pdf")
                 || matches!(asset.path, "vendor/jbig2.wasm" | "vendor/openjpeg.wasm")
         });
-        let [pdf, total] =
-            [pdf, own].map(|assets| assets.iter().map(|asset| asset.gzip.len()).sum::<usize>());
+        // A browser loads one translation at most.
+        let (translations, own): (Vec<_>, Vec<_>) = own.into_iter().partition(|asset| {
+            asset.path.strip_prefix("app/texts/").is_some_and(|name| name.len() == "de.js".len())
+        });
+        let [pdf, own] = [pdf, own].map(|assets| assets.iter().map(|asset| asset.gzip.len()).sum::<usize>());
+        let total = own + translations.iter().map(|asset| asset.gzip.len()).max().unwrap();
         assert!(pdf < 700 * 1024, "{pdf} bytes");
-        assert!(total < 300 * 1024, "{total} bytes");
+        assert!(total < 280 * 1024, "{total} bytes");
     }
 
     #[test]
