@@ -162,7 +162,7 @@ impl Node {
         Box::pin(Self::assemble(config))
     }
 
-    async fn assemble(config: Arc<Config>) -> anyhow::Result<Self> {
+    async fn assemble(mut config: Arc<Config>) -> anyhow::Result<Self> {
         tracing::info!(
             node = config.node(),
             cluster = config.cluster,
@@ -171,7 +171,7 @@ impl Node {
         );
         let internal_tls = InternalTls::load(&config.tls.internal).context("failed to load tls.internal")?;
         let public_tls = PublicTls::load(&config.tls.public).context("failed to load tls.public")?;
-        let setup = MailSetup::new(&config)?;
+        let setup = MailSetup::new(&mut config)?;
         let cluster = data_dir::cluster_name(&config);
         let data = DataDir::open(&config.data_dir, &cluster, config.node(), LEVELS);
         let data = Arc::new(data.context("this data directory cannot be used")?);

@@ -1,6 +1,7 @@
 //! Starts what serves mail: logins, lists, the quarantine, delivery, the pipeline, and the clients' listeners.
 
 use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -45,12 +46,16 @@ use crate::{
 
 /// For the lookup of the DMARC policy of a post's author, while the sender waits.
 const LIST_DMARC_TIMEOUT: Duration = Duration::from_secs(6);
+/// resolv.conf(5): without a `nameserver` entry, the name server on the local machine is asked.
+const LOCAL_NAME_SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
 
 /// What is built from the configuration alone, so that an error in it is reported before any data is opened.
 pub(super) struct MailSetup {
     delivery: quorumail_delivery::Config,
     routing: Routing,
     dns: Dns,
+    /// Whether `smtp.dnsServers` was set in the file.
+    has_own_name_servers: bool,
     checks: Option<Checks>,
     /// Mailing lists look up DMARC policies even if inbound mail is not checked.
     list_checker: Checker,
@@ -58,12 +63,24 @@ pub(super) struct MailSetup {
 }
 
 impl MailSetup {
-    pub(super) fn new(config: &Config) -> anyhow::Result<Self> {
+    /// If the system has no usable name server, as when it is offline, `config` gets the local one. Lookups then fail
+    /// temporarily, and local mail flows.
+    pub(super) fn new(config: &mut Arc<Config>) -> anyhow::Result<Self> {
+        let has_own_name_servers = !config.smtp.dns_servers.is_empty();
+        if !has_own_name_servers && let Err(error) = Dns::new(&[]) {
+            tracing::warn!(
+                ?error,
+                "the system has no usable name server; asking localhost until the next start"
+            );
+            Arc::make_mut(config).smtp.dns_servers.push(LOCAL_NAME_SERVER);
+        }
+        let config: &Config = config;
         crate::transport::remember_credentials(config);
         Ok(Self {
             delivery: delivery_config(config)?,
             routing: Routing::new(config)?,
             dns: Dns::new(&config.smtp.dns_servers).context("failed to set up DNS")?,
+            has_own_name_servers,
             checks: checks(config)?,
             list_checker: Checker::new(
                 &config.smtp.dns_servers,
@@ -90,7 +107,7 @@ impl MailSetup {
         tasks: &mut JoinSet<()>,
         stop: &CancellationToken,
     ) -> (Option<Checks>, Reports) {
-        let Self { mut delivery, routing, dns, checks, reporting, .. } = self;
+        let Self { mut delivery, routing, dns, has_own_name_servers, checks, reporting, .. } = self;
         let Shared { config, metrics, .. } = shared;
         let transport = Arc::new(Outgoing::new(config));
         let observer = Arc::clone(&metrics.delivery);
@@ -98,7 +115,7 @@ impl MailSetup {
         (delivery.limits.bytes_in_flight, delivery.limits.local_bytes_in_flight) = (bytes / 4 * 3, bytes / 4);
         let dns: Arc<dyn Resolver> = Arc::new(dns);
         // A node that neither authenticates mail nor has name servers of its own may have no working DNS.
-        let resolver = (checks.is_some() || !config.smtp.dns_servers.is_empty()).then(|| Arc::clone(&dns));
+        let resolver = (checks.is_some() || has_own_name_servers).then(|| Arc::clone(&dns));
         let host = resolver.clone().map(|resolver| (config.hostname.clone(), resolver));
         let mut reports =
             reporting.start(&services.groups, &services.signer, &metrics.reports, host, tasks, stop);
