@@ -39,9 +39,9 @@ help: ## This list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-12s%s\n", $$1, $$2 }'
 
 dev: BUILD = $(if $(IS_DEV),$(AS_TESTED),$(PROGRAMS)) --bin mailnode --bin quorumail --no-default-features
-dev: build ## Three mailnodes on this machine with the sample's mailboxes and a welcome message (Ctrl-C stops them); takes ARGS
+dev: build ## Three mailnodes on this machine with a sample office (Ctrl-C stops them); takes ARGS
 	$(call say,Starting; for other ports or to keep the mail: make dev ARGS='--base-port 100 --data DIR')
-	'$(BIN)/quorumail' dev --welcome -f manifests/samples/quickstart.yaml $(ARGS)
+	'$(BIN)/quorumail' dev --sample $(ARGS)
 
 test: ## The crate tests, and delivery, failover and restore with real processes; needs no root and installs nothing
 	@$(NEEDS) rust cc writable python loopback

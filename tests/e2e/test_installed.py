@@ -61,7 +61,9 @@ def test_a_restart_sends_no_second_welcome_message_and_names_the_certificate(dir
             trusted = ssl.create_default_context(cafile=printed[3])
             with imaplib.IMAP4_SSL(printed[1], int(printed[2]), ssl_context=trusted, timeout=30) as client:
                 client.login("alice@example.org", "correct horse battery staple")
-                assert client.select("INBOX") == ("OK", [b"1"])
+                client.select("INBOX")
+                assert client.search(None, 'SUBJECT "Welcome to Quorumail"') == ("OK", [b"1"])
+                assert len(client.search(None, 'SUBJECT "Budget for next quarter"')[1][0].split()) == 1
 
 
 def test_a_file_that_cannot_be_parsed_stops_the_start_and_an_invalid_object_is_a_warning(directory):
@@ -87,15 +89,18 @@ def test_a_restart_with_only_the_data_directory_keeps_the_accounts_or_refuses(di
     assert refused.returncode == 2 and "sample.yaml, which does not exist" in refused.stderr
 
 
-def test_a_closed_terminal_removes_the_temporary_directory(directory):
+def test_a_closed_terminal_removes_the_temporary_directory(directory, request):
     terminal, other_end = os.openpty()
-    command = ["setsid", "--ctty", BIN / "quorumail", "dev", "--nodes", "1", "--base-port", str(free_offset())]
+    dns = Dns({})
+    request.addfinalizer(dns.close)
+    command = ["setsid", "--ctty", BIN / "quorumail", "dev", "--nodes", "1", "--base-port", str(free_offset()),
+               "--dns-server", dns.address]
     process = subprocess.Popen(command, cwd=directory, env={**os.environ, "TMPDIR": str(directory)}, stdin=other_end,
                                stdout=other_end, stderr=other_end)
     os.close(other_end)
     try:
         with open(terminal, errors="replace") as output:
-            assert any(line.startswith("    curl ") for line in output)
+            assert any(line.startswith("Ready. ") for line in output)
             assert list(directory.iterdir())
         assert process.wait(60) == 0
     finally:

@@ -807,6 +807,37 @@ def test_the_command_line_takes_the_leads_of_a_mailnode(service):
     mail.send(smtp(service), mail.message("x@elsewhere.example", "alice@example.org", "to a new leader"))
 
 
+def test_a_drill_evicts_one_pod_once_confirmed_and_not_against_a_budget(service):
+    def drill(*options):
+        return kubernetes.run(str(BIN / "quorumail"), "-n", NAMESPACE, "drill", *options, env=service.env, input="")
+
+    def uids():
+        return {service.get("-n", NAMESPACE, "pod", pod)["metadata"]["uid"] for pod in pods(service)}
+
+    def allows_eviction():
+        return service.get("-n", NAMESPACE, "pdb", "mail")["status"]["disruptionsAllowed"] == 1
+
+    service.wait("Progressing=False", "mailcluster/mail")
+    mail.wait_for(allows_eviction, within=120, every=1, what="a budget that allows an eviction")
+    before = uids()
+    with pytest.raises(RuntimeError, match="confirm that with --yes"):
+        drill()
+    # A second budget that covers a pod makes the API server refuse its eviction.
+    service.kubectl("-n", NAMESPACE, "create", "pdb", "frozen", "--selector=app.kubernetes.io/name=mailnode",
+                    "--max-unavailable=0")
+    try:
+        with pytest.raises(RuntimeError, match="PodDisruptionBudget"):
+            drill("--yes")
+    finally:
+        service.kubectl("-n", NAMESPACE, "delete", "pdb", "frozen")
+    assert uids() == before
+
+    report = json.loads(drill("--yes", "-o", "json"))
+    assert (report["passed"], report["method"], report["lost"]) == (True, "eviction", []), report
+    assert len(uids() - before) == 1
+    service.wait("Progressing=False", "mailcluster/mail")
+
+
 def test_a_moved_mailbox_stays_in_its_new_partition_and_its_status_says_so(service):
     def quorumail(*command):
         return json.loads(kubernetes.run(str(BIN / "quorumail"), "-n", NAMESPACE, "-o", "json", *command, env=service.env, timeout=180))

@@ -1,4 +1,4 @@
-"""`make dev`: the first thing that a new user runs."""
+"""`quorumail dev --welcome`: the first message, and how to read it."""
 
 import re
 import subprocess

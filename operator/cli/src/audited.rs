@@ -19,7 +19,7 @@ const AUDITED: &[&str] = &[
     "backup.archive.start", "backup.archive.stop", "backup.now",
     "collection.export", "collection.import",
     "directory.confirm",
-    "domain.rename",
+    "domain.rename", "drill",
     "list.approve", "list.from-mailman", "list.refuse", "list.remove", "list.resume", "list.set-delivery", "list.show",
     "mailbox.export", "mailbox.import", "mailbox.passwd", "mailbox.rename", "mailbox.reuse", "mailbox.suspend",
     "mailbox.keep.shorten", "mailbox.remove", "mailbox.undelete",
@@ -185,6 +185,7 @@ mod tests {
         mailbox.reset mailbox.secure mailbox.shares mailbox.unused mailbox.usage partition.list partition.rebalance \
         init probe queue.list recall report search standby.promote standby.status migration.losses \
         backup.pin.list backup.predecessor mailbox.keep.list policy.test status support-bundle ticket trace verify volume \
+        completion domain.create domain.list list.create mailbox.create mailbox.show \
         mailbox.adopt mailbox.unmanaged plan removal.list search-index.status \
         collection.list directory.plan mailbox.from-csv migration.plan migration.report migration.run migration.status";
 

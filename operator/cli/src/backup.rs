@@ -7,12 +7,14 @@ use std::{
 };
 
 use clap::{Args, Subcommand, ValueEnum};
+use futures::future::BoxFuture;
 use jiff::tz::TimeZone;
 use quorumail_backup::{
-    BackupId, BackupInfo, Depth, Findings, Listing, Manifest, PRUNE_GRACE, Pruned, Repository,
-    RepositoryError, Trigger, Which,
+    BackupId, BackupInfo, Depth, Findings, Limits, Listing, Location, Manifest, PRUNE_GRACE, Pruned,
+    Repository, RepositoryConfig, RepositoryError, Trigger, Which,
     retention::{ArchiveKept, Reason, Retention},
 };
+use quorumail_client::admin::AdminClient;
 use quorumail_core::backup_resources::{self, StoredResources};
 use quorumail_crds::Span;
 use quorumail_restore::{
@@ -325,6 +327,26 @@ async fn now(target: &Target, format: Format, args: &NowArgs) -> Result<(), Fail
             output::bytes(made.uploaded_bytes),
             made.seconds
         )
+    })
+}
+
+/// A [`quorumail_dev::SampleBackup`].
+pub(super) fn of_sample<'a>(
+    admin: &'a AdminClient,
+    directory: &'a Path,
+    key_file: &'a Path,
+) -> BoxFuture<'a, Result<(), String>> {
+    Box::pin(async move {
+        // The directory may be one of the user's.
+        if directory.exists() || key_file.exists() {
+            return Err(format!("{} or its key exists already", directory.display()));
+        }
+        let key = random_key();
+        quorumail_dev::state::write(key_file, key.to_text().as_bytes()).map_err(|error| error.to_string())?;
+        let location = Location::Directory(directory.to_owned());
+        let config = RepositoryConfig { location, key, limits: Limits::default() };
+        let options = TakeOptions { cluster_name: "sample".to_owned(), ..TakeOptions::default() };
+        take(admin, &config, &options, &|_| {}).await.map(drop).map_err(|error| error.to_string())
     })
 }
 

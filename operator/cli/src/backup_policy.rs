@@ -35,10 +35,11 @@ enum Secrets {
 }
 
 impl PolicyRepository {
-    /// That of the policy with this name, or of the only one.
-    pub(super) async fn find(target: &Target, named: Option<&str>) -> Result<Self, Failure> {
-        let usage =
-            |why: &dyn std::fmt::Display| Failure::Usage(format!("specify a repository with --from: {why}"));
+    /// That of the policy with this name, or of the only one. `option` is the command's option for a repository.
+    pub(super) async fn find(target: &Target, named: Option<&str>, option: &str) -> Result<Self, Failure> {
+        let usage = |why: &dyn std::fmt::Display| {
+            Failure::Usage(format!("specify a repository with {option}: {why}"))
+        };
         if target.tls_dir.is_some() {
             return Err(usage(&"--admin gives no access to BackupPolicies"));
         }
@@ -61,7 +62,7 @@ impl PolicyRepository {
             let secrets = Secrets::Kubernetes(Api::namespaced(client, &namespace));
             (policies, secrets, format!("namespace {namespace}"))
         };
-        let (policy, spec) = select(policies, named, target.cluster.as_deref(), &place)?;
+        let (policy, spec) = select(policies, named, target.cluster.as_deref(), &place, option)?;
         let Some(bucket) = spec.target.s3 else {
             return Err(Failure::Usage(format!(
                 "BackupPolicy {} uses a volume, which only pods reach: run this command in the pod that serves it \
@@ -126,12 +127,13 @@ fn value<'s>(secret: &'s Secret, key: &str) -> Result<&'s [u8], Failure> {
     value.map(|value| value.0.as_slice()).ok_or_else(missing)
 }
 
-/// The named policy, or else the only one that may be for `cluster`. `place` says where they are, for messages.
+/// The named policy, or else the only one that may be for `cluster`. `place` and `option` are for messages.
 fn select(
     mut policies: BTreeMap<Key, BackupPolicySpec>,
     named: Option<&str>,
     cluster: Option<&str>,
     place: &str,
+    option: &str,
 ) -> Result<(Key, BackupPolicySpec), Failure> {
     policies.retain(|(_, name), spec| match (named, cluster, &spec.cluster_ref) {
         (Some(named), ..) => name == named,
@@ -147,7 +149,7 @@ fn select(
     }
     policies.pop_first().ok_or_else(|| {
         let name = named.map(|name| format!(" {name}")).unwrap_or_default();
-        Failure::Usage(format!("found no BackupPolicy{name} in {place}; specify a repository with --from"))
+        Failure::Usage(format!("found no BackupPolicy{name} in {place}; specify a repository with {option}"))
     })
 }
 
@@ -164,11 +166,13 @@ mod tests {
         };
         let both: BTreeMap<Key, BackupPolicySpec> = [policy("a", "one"), policy("b", "two")].into();
         let selected = |named: Option<&str>, cluster: Option<&str>| {
-            select(both.clone(), named, cluster, "x").map_or_else(|error| error.to_string(), |(key, _)| key.1)
+            select(both.clone(), named, cluster, "x", "--to")
+                .map_or_else(|error| error.to_string(), |(key, _)| key.1)
         };
         assert_eq!([selected(Some("a"), Some("two")), selected(None, Some("two"))], ["a", "b"]);
         assert!(selected(None, None).ends_with("use --policy with one of a, b"));
         assert!(selected(Some("c"), None).starts_with("found no BackupPolicy c in x"));
-        assert!(select([policy("a", "one")].into(), None, None, "x").is_ok());
+        assert!(selected(Some("c"), None).ends_with("specify a repository with --to"));
+        assert!(select([policy("a", "one")].into(), None, None, "x", "--to").is_ok());
     }
 }

@@ -186,15 +186,17 @@ impl Kubernetes {
         }
     }
 
-    /// Forwards to ports of one ready pod; where each is reached.
+    /// Forwards to ports of one ready pod, which is that of `node` if given; where each is reached.
     pub(super) async fn forward_to_one<const N: usize>(
         &self,
+        node: Option<u64>,
         ports: [u16; N],
     ) -> Result<[(String, u16); N], Failure> {
         let api: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
         let labels = format!("{CLUSTER_LABEL}={}", self.cluster);
         let pods = api.list(&ListParams::default().labels(&labels)).await?.items;
-        let pod = pods.iter().find(|pod| is_ready(pod) && ordinal(&self.cluster, pod).is_some());
+        let is_wanted = |number: u64| node.is_none_or(|node| node == number);
+        let pod = pods.iter().find(|pod| is_ready(pod) && ordinal(&self.cluster, pod).is_some_and(is_wanted));
         let pod =
             pod.ok_or_else(|| Failure::Failed(format!("no pod of MailCluster {} is ready", self.cluster)))?;
         let mut found = [const { (String::new(), 0) }; N];

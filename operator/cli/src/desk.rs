@@ -251,6 +251,9 @@ impl View for ApiView {
 
     async fn addresses(&self) -> Result<[(String, u16); 4], DeskError> {
         let ports = [port::SMTP, port::SUBMISSION, port::IMAPS, port::HTTPS];
-        self.kubernetes.forward_to_one(ports).await.map_err(|error| DeskError::Unavailable(error.to_string()))
+        self.kubernetes
+            .forward_to_one(None, ports)
+            .await
+            .map_err(|error| DeskError::Unavailable(error.to_string()))
     }
 }

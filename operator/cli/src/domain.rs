@@ -1,4 +1,4 @@
-//! `quorumail domain`: the DNS records that domains need, and what was found of them. `reports` is in
+//! `quorumail domain`: the domains, the DNS records that they need, and what was found of those. `reports` is in
 //! [`domain_reports`].
 
 use std::{collections::BTreeMap, net::IpAddr};
@@ -29,8 +29,12 @@ const NAMED: usize = 3;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DomainCommand {
+    /// List the domains. With --zone, --wrong or -o, print their records as `dns` does.
+    List(DnsArgs),
+    /// Print a MailDomain to apply. Changes nothing.
+    #[command(visible_alias = "add")]
+    Create(crate::create::DomainArgs),
     /// Show the required DNS records and the state of each.
-    #[command(visible_alias = "list")]
     Dns(DnsArgs),
     /// Show who sends in a domain's name, TLS failures and complaints, from the reports of other mail systems.
     Reports(ReportsArgs),
@@ -67,13 +71,18 @@ struct DomainRecords {
 
 pub(super) async fn run(target: &Target, format: Format, command: &DomainCommand) -> Result<(), Failure> {
     match command {
-        DomainCommand::Dns(args) => show_dns(target, format, args).await,
+        // It was released as an alias of `dns`, whose flags and JSON it keeps.
+        DomainCommand::List(args) if format == Format::Table && !args.zone && !args.wrong => {
+            output::line(overview(&find_domains(target, args).await?).trim_end())
+        }
+        DomainCommand::Create(args) => crate::create::domain(target, format, args),
+        DomainCommand::List(args) | DomainCommand::Dns(args) => show_dns(target, format, args).await,
         DomainCommand::Rename(args) => crate::rename::domain(target, format, args).await,
         DomainCommand::Reports(args) => domain_reports::run(target, format, args).await,
     }
 }
 
-async fn show_dns(target: &Target, format: Format, args: &DnsArgs) -> Result<(), Failure> {
+async fn find_domains(target: &Target, args: &DnsArgs) -> Result<Vec<DomainRecords>, Failure> {
     let wanted = args.domain.as_ref().map(|domain| domain.trim_end_matches('.').to_lowercase());
     let mut domains = match &target.dev {
         Some(dir) => {
@@ -89,6 +98,23 @@ async fn show_dns(target: &Target, format: Format, args: &DnsArgs) -> Result<(),
             return Err(Failure::Failed(format!("there is no MailDomain for {wanted}")));
         }
     }
+    Ok(domains)
+}
+
+fn overview(domains: &[DomainRecords]) -> String {
+    let rows = domains.iter().map(|DomainRecords { domain, records, .. }| {
+        let count = |state: DnsState| records.iter().filter(|record| record.state == state).count();
+        let dns = match count(DnsState::Unknown) {
+            unknown if unknown == records.len() => "not looked up".to_owned(),
+            _ => format!("{} of {} present", count(DnsState::Present), records.len()),
+        };
+        [domain.clone(), dns::host_of(records).unwrap_or_else(|| "-".to_owned()), dns]
+    });
+    output::table(["DOMAIN", "MAIL HOST", "DNS RECORDS"], rows)
+}
+
+async fn show_dns(target: &Target, format: Format, args: &DnsArgs) -> Result<(), Failure> {
+    let domains = find_domains(target, args).await?;
     // Not among the lines that are to be pasted.
     remarks(&domains).iter().for_each(|remark| eprintln!("{remark}"));
     let rows = domains.into_iter().flat_map(|DomainRecords { domain, records, .. }| {

@@ -1,6 +1,10 @@
-//! The top-level help, which lists the commands in groups. clap itself has only one heading for all commands.
+//! The help and the shell completion. The top-level help lists the commands in groups; clap itself has only one heading
+//! for all commands.
 
-use clap::Command;
+use clap::{Command, CommandFactory as _};
+use clap_complete::Shell;
+
+use crate::{Cli, Failure, output};
 
 /// Headings and their commands, in the order of the help. Running the service comes first.
 const GROUPS: &[(&str, &[&str])] = &[
@@ -10,7 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Monitor and troubleshoot",
-        &["diagnose", "deliverability", "trace", "probe", "report", "check", "support-bundle"],
+        &["diagnose", "deliverability", "trace", "probe", "drill", "report", "check", "support-bundle"],
     ),
     (
         "Maintain the cluster and its copies",
@@ -19,9 +23,11 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Filter and review mail", &["policy", "quarantine", "search", "recall"]),
     ("Move users and data", &["migration", "directory", "removal", "collection"]),
     ("Support desk", &["ticket", "incident", "approval", "audit"]),
+    ("Set up your shell", &["completion"]),
 ];
 
-/// Replaces the list of commands in the help of `program` with the grouped one.
+/// Replaces the list of commands in the help of `program` with the grouped one, and gives the global options a
+/// heading of their own in the help of each command.
 pub(super) fn grouped(program: Command) -> Command {
     let header = *program.get_styles().get_header();
     let template = format!(
@@ -30,9 +36,19 @@ pub(super) fn grouped(program: Command) -> Command {
     );
     let listing = listing(&program);
     program
+        .mut_args(
+            |option| if option.is_global_set() { option.help_heading("Global options") } else { option },
+        )
         .help_template(template)
         .before_help(listing)
         .after_help("Run `quorumail help COMMAND` for the subcommands and options of a command.")
+}
+
+pub(super) fn print_completion(shell: Shell) -> Result<(), Failure> {
+    // Not straight to standard output: the generator panics if the reader goes away.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "quorumail", &mut script);
+    output::line(String::from_utf8_lossy(&script).trim_end())
 }
 
 fn listing(program: &Command) -> String {
@@ -52,10 +68,7 @@ fn listing(program: &Command) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
-    use crate::Cli;
 
     /// The help that a command line prints, and its exit status.
     fn help(line: &str) -> (String, i32) {
@@ -93,6 +106,19 @@ mod tests {
         }
         listings.dedup();
         assert_eq!(listings.len(), 1, "{listings:#?}");
+    }
+
+    #[test]
+    fn the_own_options_of_a_command_come_before_the_global_ones() {
+        for (line, option) in [("quorumail trace -h", "--limit"), ("quorumail backup now --help", "--repack")]
+        {
+            let (text, _) = help(line);
+            let (own, global) = text.split_once("\nGlobal options:\n").unwrap();
+            assert!(own.contains(option) && !global.contains(option), "{text}");
+            for shared in ["--namespace", "--output"] {
+                assert!(global.contains(shared) && !own.contains(shared), "{text}");
+            }
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The command line `quorumail`, also installed as `kubectl-quorumail`.
 //!
-//! Every command but `check`, `dev`, `init`, `plan` and `volume` asks the admin services of the mailnodes ([`connect`] finds them)
-//! and prints a table, JSON or YAML ([`output`]). Exit status: 0 success, 1 failure, 2 wrong usage.
+//! Most commands ask the admin services of the mailnodes ([`connect`] finds them) and print a table, JSON or YAML
+//! ([`output`]). Exit status: 0 success, 1 failure, 2 wrong usage.
 
 mod access;
 mod adopt;
@@ -14,6 +14,7 @@ mod backup_policy;
 mod check;
 mod collection;
 pub mod connect;
+mod create;
 mod deleted;
 mod deliverability;
 mod demote;
@@ -23,6 +24,7 @@ mod diagnose;
 mod directory;
 mod domain;
 mod domain_reports;
+mod drill;
 mod erase;
 mod export;
 mod from_csv;
@@ -35,6 +37,7 @@ mod kubeconfig;
 mod list;
 mod list_delivery;
 mod mailbox;
+mod mailbox_details;
 mod members;
 mod migration;
 mod migrations;
@@ -164,6 +167,11 @@ enum Command {
     Deliverability(deliverability::DeliverabilityArgs),
     /// Send a test message in each domain and read it back. Exits with 1 if any fails.
     Probe(probe::ProbeArgs),
+    /// Stop a mailnode while mail arrives, and check that none is lost. Exits with 1 if any is.
+    ///
+    /// Sends numbered mail to a hidden mailbox, stops the leader of its partition, reads the mail back, and waits until
+    /// the node has caught up. With --dev it uses kill -9; on Kubernetes it asks, and evicts the pod.
+    Drill(drill::DrillArgs),
     /// Generate a weekly or monthly report from Prometheus: uptime, deliverability, queues, backups, growth, incidents.
     Report(report::ReportArgs),
     /// Inspect and manage the mail queues.
@@ -192,7 +200,7 @@ enum Command {
     Collection(collection::CollectionCommand),
     /// Inspect mailing lists, moderate held posts, reinstate members.
     #[command(subcommand)]
-    List(list::ListCommand),
+    List(ListCommand),
     /// List, show, resend and withdraw requests for approval.
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
@@ -251,10 +259,26 @@ enum Command {
     /// Writes mail.yaml and mail-secrets.yaml into the working directory, and overwrites neither. On a terminal, it asks
     /// for the platform, address, bucket and relay unless flags give them. -n and --cluster default to `mail`.
     Init(Box<init::InitArgs>),
+    /// Print the completion script for a shell.
+    ///
+    /// For bash, add `source <(quorumail completion bash)` to ~/.bashrc.
+    Completion {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+enum ListCommand {
+    #[command(flatten)]
+    Served(list::ListCommand),
+    /// Print a MailingList to apply. Changes nothing.
+    #[command(visible_alias = "add")]
+    Create(create::ListArgs),
 }
 
 /// Runs real mailnode processes on this machine and applies the YAML resources that `kubectl apply` would take. Prints
-/// one JSON line per node, and `ready` once mail can be sent and read.
+/// one JSON line per node, and `ready` once mail can be sent and read; the sample prints a summary on a terminal.
 #[derive(Debug, Args)]
 struct DevArgs {
     /// Number of mailnodes [default: from the MailCluster, or 3].
@@ -288,7 +312,7 @@ struct DevArgs {
     /// Send a welcome message to the first mailbox, and print its password and how to read the message.
     #[arg(long)]
     welcome: bool,
-    /// Run the built-in sample, with --welcome [default in an empty directory, without --filename and --data].
+    /// Run the built-in sample office, with --welcome [default in an empty directory, without --filename and --data].
     #[arg(long)]
     sample: bool,
 }
@@ -301,6 +325,7 @@ impl DevArgs {
         extras.sample = self.sample || (has_no_input && in_empty_directory());
         extras.welcome = self.welcome;
         extras.resolver = Some(dev_source::resolve);
+        extras.sample_backup = Some(backup::of_sample);
         if has_no_input && !extras.sample {
             eprintln!("starting without mailboxes; use --sample for the built-in sample, or -f FILE");
         }
@@ -367,6 +392,7 @@ impl Cli {
             Command::Deliverability(args) => Box::pin(deliverability::run(target, format, &args)).await,
             Command::Approval(command) => approval::run(target, format, &command).await,
             Command::Probe(args) => probe::run(target, format, &args).await,
+            Command::Drill(args) => Box::pin(drill::run(target, format, &args)).await,
             Command::Report(args) => report::run(target, format, &args).await,
             Command::Queue(command) => queue::run(target, format, &command).await,
             Command::Policy(command) => policy::run(target, format, command).await,
@@ -377,7 +403,8 @@ impl Cli {
             Command::Incident(command) => incident::run(target, format, command).await,
             Command::Mailbox(command) => mailbox::run(target, format, &command).await,
             Command::Collection(command) => Box::pin(collection::run(target, format, &command)).await,
-            Command::List(command) => list::run(target, format, &command).await,
+            Command::List(ListCommand::Served(command)) => list::run(target, format, &command).await,
+            Command::List(ListCommand::Create(args)) => create::list(target, format, &args),
             Command::Domain(command) => domain::run(target, format, &command).await,
             Command::SearchIndex(command) => search_index::run(target, format, &command).await,
             Command::Removal(command) => removal::run(target, format, &command).await,
@@ -397,6 +424,7 @@ impl Cli {
             Command::SupportBundle(args) => Box::pin(support_bundle::run(target, format, &args)).await,
             Command::Dev(args) => Ok(Box::pin(args.run()).await?),
             Command::Init(args) => init::run(target, format, &args),
+            Command::Completion { shell } => help::print_completion(shell),
         }
     }
 }
@@ -444,6 +472,9 @@ mod tests {
             "quorumail queue hold --sender=-a@example.org",
             "quorumail mailbox secure -- -a@example.org",
             "quorumail --dev d probe",
+            "quorumail -n mail drill --yes -o json",
+            "quorumail trace bob@example.org --since 2h --failed",
+            "quorumail domain list example.org --zone --wrong",
             "quorumail -n mail support-bundle --file b.zip --operator-namespace ops --log-lines 500 --timeout 30s",
             "quorumail report --since 30d --prometheus http://127.0.0.1:9090 --html",
             "quorumail -n mail --cluster mail report --prometheus http://127.0.0.1:9090 -o json",
@@ -517,7 +548,9 @@ mod tests {
             ("mailbox password a@example.org", "mailbox passwd a@example.org"),
             ("list list", "list status"),
             ("list reject a@example.org ID", "list refuse a@example.org ID"),
-            ("domain list", "domain dns"),
+            ("mailbox describe a@example.org", "mailbox show a@example.org"),
+            ("mailbox add a@example.org", "mailbox create a@example.org"),
+            ("backup now --to /backups", "backup now --to file:///backups"),
             ("directory list", "directory plan"),
             ("migration list", "migration status"),
             ("backup create --to file:///b", "backup now --to file:///b"),
@@ -535,6 +568,9 @@ mod tests {
             "quorumail dev --nodes 33",
             "quorumail queue retry",
             "quorumail trace --id ID --to bob@example.org",
+            "quorumail trace alice@example.org --to bob@example.org",
+            "quorumail completion cmd",
+            "quorumail backup now --to backups",
             "quorumail queue retry ID --all",
             "quorumail list approve announce@example.org",
             "quorumail ticket set 12",

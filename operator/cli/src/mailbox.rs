@@ -49,6 +49,15 @@ pub(super) enum MailboxCommand {
         /// Addresses [default: all mailboxes].
         addresses: Vec<String>,
     },
+    /// Show a mailbox's addresses, state, forwarding, usage and last login.
+    #[command(visible_alias = "describe")]
+    Show {
+        /// Address or alias of the mailbox.
+        address: String,
+    },
+    /// Print a Mailbox to apply. Changes nothing.
+    #[command(visible_alias = "add")]
+    Create(crate::create::MailboxArgs),
     /// Set a new password in the mailbox's Secret: generate and print one, or read it from standard input.
     #[command(visible_alias = "password")]
     Passwd {
@@ -162,6 +171,8 @@ pub(super) async fn run(target: &Target, format: Format, command: &MailboxComman
         MailboxCommand::Unmanaged => unmanaged::list(target, format).await,
         MailboxCommand::Adopt { addresses } => crate::adopt::run(target, addresses).await,
         MailboxCommand::Remove { addresses } => unmanaged::remove(target, addresses).await,
+        MailboxCommand::Show { address } => crate::mailbox_details::show(target, format, address).await,
+        MailboxCommand::Create(args) => crate::create::mailbox(target, format, args),
         MailboxCommand::Usage { addresses } => usage(target, format, addresses).await,
         MailboxCommand::Passwd { address, stdin } => passwd(target, &address.to_lowercase(), *stdin).await,
         MailboxCommand::Suspend { address, undo } => suspend(target, &address.to_lowercase(), !undo).await,

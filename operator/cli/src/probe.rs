@@ -8,7 +8,11 @@ use std::{cell::Cell, time::Duration};
 use clap::Args;
 use futures::StreamExt as _;
 use quorumail_client::admin::AdminClient;
-use quorumail_core::{mailnode_config::port, probe_account, secret_keys::CERT_KEY};
+use quorumail_core::{
+    mailnode_config::port,
+    probe_account::{self, Account},
+    secret_keys::CERT_KEY,
+};
 use quorumail_crds::{MailCluster, extension::Extended, mailcluster::monitoring::EchoProbe};
 use quorumail_dev::{overlay, state};
 use quorumail_reconcile::{echo, probes::Route};
@@ -79,15 +83,29 @@ impl Row {
 }
 
 /// Where mail comes in and is read.
-struct Services {
+pub(super) struct Services {
     submission: Service,
     smtp: Service,
     imaps: Service,
     roots: RootCertStore,
 }
 
+impl Services {
+    pub(super) fn probe(&self, account: &Account, within: Duration) -> Probe {
+        Probe {
+            submission: self.submission.clone(),
+            smtp: Some(self.smtp.clone()),
+            imaps: self.imaps.clone(),
+            roots: self.roots.clone(),
+            address: account.address.clone(),
+            password: account.password.clone(),
+            within,
+        }
+    }
+}
+
 pub(super) async fn run(target: &Target, format: Format, args: &ProbeArgs) -> Result<(), Failure> {
-    let (client, services) = services(target).await?;
+    let (client, services) = services(target, None).await?;
     let served = client.list_directory().await?.domains;
     let wanted: Vec<String> = match args.domains.as_slice() {
         [] => served.keys().cloned().collect(),
@@ -178,7 +196,11 @@ async fn run_echo(
     rows[0].passed.then_some(()).ok_or_else(|| Failure::Failed("the echo probe failed".to_owned()))
 }
 
-async fn services(target: &Target) -> Result<(AdminClient, Services), Failure> {
+/// The listeners of one ready node: the `wanted` one, or any.
+pub(super) async fn services(
+    target: &Target,
+    wanted: Option<u64>,
+) -> Result<(AdminClient, Services), Failure> {
     if target.tls_dir.is_some() {
         let text = "the SMTP and IMAP addresses cannot be derived from --admin: omit it, or use --dev";
         return Err(Failure::Usage(text.to_owned()));
@@ -187,7 +209,8 @@ async fn services(target: &Target) -> Result<(AdminClient, Services), Failure> {
         Some(dir) => {
             let client = target.connect().await?;
             let nodes = client.cluster_status().await?.nodes;
-            let ready = nodes.iter().find(|node| node.status.as_ref().is_some_and(|status| status.ready));
+            let mut nodes = nodes.iter().filter(|node| wanted.is_none_or(|wanted| wanted == node.node));
+            let ready = nodes.find(|node| node.status.as_ref().is_some_and(|status| status.ready));
             let node = ready.ok_or_else(|| Failure::Failed("no mailnode is ready".to_owned()))?;
             let cluster = state::cluster(dir).map_err(|error| Failure::Failed(error.to_string()))?;
             let admin =
@@ -208,7 +231,7 @@ async fn services(target: &Target) -> Result<(AdminClient, Services), Failure> {
             let (name, certificate, authority) = kubernetes.public_tls().await?;
             let roots = trusted(&certificate, authority.as_deref()).map_err(Failure::Failed)?;
             let ports = [port::SUBMISSION, port::SMTP, port::IMAPS];
-            let forwarded = kubernetes.forward_to_one(ports).await?;
+            let forwarded = kubernetes.forward_to_one(wanted, ports).await?;
             let [submission, smtp, imaps] =
                 forwarded.map(|(host, port)| Service { name: name.clone(), host, port });
             Ok((client, Services { submission, smtp, imaps, roots }))
@@ -236,16 +259,7 @@ async fn once(
 ) -> Result<probe::Passed, (Vec<Way>, String)> {
     let made = probe_account::make(client, domain, None).await;
     let account = made.map_err(|error| (Vec::new(), error.to_string()))?;
-    let wanted = Probe {
-        submission: services.submission.clone(),
-        smtp: Some(services.smtp.clone()),
-        imaps: services.imaps.clone(),
-        roots: services.roots.clone(),
-        address: account.address.clone(),
-        password: account.password.clone(),
-        within,
-    };
-    let result = probe::probe(&wanted).await;
+    let result = probe::probe(&services.probe(&account, within)).await;
     if let Err(error) = probe_account::remove(client, &account).await {
         eprintln!("failed to remove the probe mailbox {}: {error}", account.address);
     }

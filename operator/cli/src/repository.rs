@@ -17,7 +17,10 @@ use quorumail_backup::{
 use quorumail_config::repository as mounted;
 use quorumail_core::secret_keys::{CA_KEY, strip_bom};
 use quorumail_dev::state::StateError;
-use quorumail_restore::{Place, location::RepositoryUrl};
+use quorumail_restore::{
+    Place,
+    location::{BadPlace, RepositoryUrl},
+};
 
 use crate::{Failure, backup_policy::PolicyRepository, connect::Target};
 
@@ -78,9 +81,9 @@ pub(super) struct AccessArgs {
 /// A repository that is written to.
 #[derive(Debug, Clone, Args)]
 pub(super) struct ToArgs {
-    /// The repository: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or file:///DIRECTORY; created if
+    /// The repository: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or /DIRECTORY; created if
     /// it does not exist [default: that of the BackupPolicy].
-    #[arg(long = "to", visible_alias = "from", value_name = "REPOSITORY")]
+    #[arg(long = "to", visible_alias = "from", value_name = "REPOSITORY", value_parser = repository_url)]
     place: Option<RepositoryUrl>,
     /// Use the repository, key and credentials of this BackupPolicy; optional if the namespace has only one. Other
     /// options and variables take precedence.
@@ -93,9 +96,9 @@ pub(super) struct ToArgs {
 /// A repository that is read.
 #[derive(Debug, Clone, Args)]
 pub(super) struct FromArgs {
-    /// The repository: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or file:///DIRECTORY [default:
+    /// The repository: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or /DIRECTORY [default:
     /// that of the BackupPolicy].
-    #[arg(long = "from", visible_alias = "to", value_name = "REPOSITORY")]
+    #[arg(long = "from", visible_alias = "to", value_name = "REPOSITORY", value_parser = repository_url)]
     place: Option<RepositoryUrl>,
     /// Use the repository, key and credentials of this BackupPolicy; optional if the namespace has only one. Other
     /// options and variables take precedence.
@@ -108,8 +111,8 @@ pub(super) struct FromArgs {
 /// A repository that a command can do without.
 #[derive(Debug, Clone, Args)]
 pub(super) struct OptionalFromArgs {
-    /// The repository: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or file:///DIRECTORY.
-    #[arg(long = "from", visible_alias = "to", value_name = "REPOSITORY", group = "repository")]
+    /// The repository: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or /DIRECTORY.
+    #[arg(long = "from", visible_alias = "to", value_name = "REPOSITORY", value_parser = repository_url, group = "repository")]
     place: Option<RepositoryUrl>,
     /// Use the repository, key and credentials of this BackupPolicy. Other options and variables take precedence.
     #[arg(long, value_name = "NAME", group = "repository")]
@@ -118,18 +121,23 @@ pub(super) struct OptionalFromArgs {
     access: AccessArgs,
 }
 
+/// A URL, or an absolute path. A relative one could be meant as a bucket.
+pub(super) fn repository_url(text: &str) -> Result<RepositoryUrl, BadPlace> {
+    if text.starts_with('/') { format!("file://{text}").parse() } else { text.parse() }
+}
+
 impl OptionalFromArgs {
     pub(super) async fn config(&self, target: &Target) -> Result<Option<RepositoryConfig>, Failure> {
         if self.place.is_none() && self.policy.is_none() {
             return Ok(None);
         }
-        self.access.resolve(target, self.place.as_ref(), self.policy.as_deref()).await.map(Some)
+        self.access.resolve(target, self.place.as_ref(), self.policy.as_deref(), "--from").await.map(Some)
     }
 }
 
 impl ToArgs {
     pub(super) async fn config(&self, target: &Target) -> Result<RepositoryConfig, Failure> {
-        self.access.resolve(target, self.place.as_ref(), self.policy.as_deref()).await
+        self.access.resolve(target, self.place.as_ref(), self.policy.as_deref(), "--to").await
     }
 
     /// Bytes a second; zero: no bound.
@@ -150,7 +158,7 @@ impl FromArgs {
     }
 
     pub(super) async fn config(&self, target: &Target) -> Result<RepositoryConfig, Failure> {
-        self.access.resolve(target, self.place.as_ref(), self.policy.as_deref()).await
+        self.access.resolve(target, self.place.as_ref(), self.policy.as_deref(), "--from").await
     }
 
     pub(super) async fn open(&self, target: &Target) -> Result<Repository, Failure> {
@@ -165,10 +173,11 @@ impl AccessArgs {
         target: &Target,
         place: Option<&RepositoryUrl>,
         policy: Option<&str>,
+        option: &str,
     ) -> Result<RepositoryConfig, Failure> {
         match place {
             Some(place) => self.config(place),
-            None => self.config_of(&Box::pin(PolicyRepository::find(target, policy)).await?).await,
+            None => self.config_of(&Box::pin(PolicyRepository::find(target, policy, option)).await?).await,
         }
     }
 

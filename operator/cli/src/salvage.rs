@@ -22,7 +22,7 @@ pub(super) struct SalvageArgs {
     from: FromArgs,
     /// If the archive has a gap: another repository, with the same key and credentials, that holds a later backup of
     /// the old primary.
-    #[arg(long, value_name = "REPOSITORY", requires = "place")]
+    #[arg(long, value_name = "REPOSITORY", value_parser = crate::repository::repository_url, requires = "place")]
     final_backup: Option<RepositoryUrl>,
     /// Scratch directory for the backup index [default: the system's temporary directory].
     #[arg(long, value_name = "DIR")]

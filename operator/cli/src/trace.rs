@@ -8,7 +8,7 @@ use quorumail_client::{
     admin::AdminError,
     trace::{Event, Message, Trace},
 };
-use quorumail_proto::trace::SearchRequest;
+use quorumail_proto::trace::{self as proto, SearchRequest, SearchResponse};
 use tonic::Code;
 
 use crate::{
@@ -23,6 +23,9 @@ const SHOWN_COPIES: usize = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct TraceArgs {
+    /// Sender or recipient: an address or a whole domain.
+    #[arg(conflicts_with_all = ["from", "to", "id"], value_parser = NonEmptyStringValueParser::new())]
+    address: Option<String>,
     /// Envelope sender or logged-in account: an address, a whole domain, or <> for bounces.
     #[arg(long, value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
     from: Option<String>,
@@ -64,13 +67,46 @@ pub(super) async fn run(target: &Target, format: Format, args: &TraceArgs) -> Re
         limit: args.limit,
     };
     let admin = target.connect().await?;
-    let found =
-        if args.failed { admin.trace_failures(request).await } else { admin.trace_events(request).await };
-    let trace = found.map(Trace::from).map_err(|error| match error {
-        AdminError::Refused { code: Code::InvalidArgument, message, .. } => Failure::Usage(message),
-        error => error.into(),
-    })?;
-    output::print(format, &trace, text)
+    let search = async |request: SearchRequest| {
+        let found =
+            if args.failed { admin.trace_failures(request).await } else { admin.trace_events(request).await };
+        found.map_err(|error| match error {
+            AdminError::Refused { code: Code::InvalidArgument, message, .. } => Failure::Usage(message),
+            error => error.into(),
+        })
+    };
+    let found = match &args.address {
+        Some(address) => {
+            let sent = search(SearchRequest { from: address.clone(), ..request.clone() }).await?;
+            let received = search(SearchRequest { to: address.clone(), ..request }).await?;
+            merge(sent, received, args.limit as usize)
+        }
+        None => search(request).await?,
+    };
+    output::print(format, &Trace::from(found), text)
+}
+
+/// The newest `limit` messages of two searches, each once.
+fn merge(mut found: SearchResponse, other: SearchResponse, limit: usize) -> SearchResponse {
+    for message in other.messages {
+        // A message that was refused early has no id.
+        let is_same = |known: &proto::Message| {
+            if message.id.is_empty() { *known == message } else { known.id == message.id }
+        };
+        if !found.messages.iter().any(is_same) {
+            found.messages.push(message);
+        }
+    }
+    found.messages.sort_by_key(|message| message.events.first().map(|event| event.at));
+    let older = found.messages.len().saturating_sub(limit);
+    found.messages.drain(..older);
+    found.more |= other.more || older > 0;
+    for gap in other.gaps {
+        if !found.gaps.iter().any(|known| (known.node, known.reason) == (gap.node, gap.reason)) {
+            found.gaps.push(gap);
+        }
+    }
+    found
 }
 
 fn text(trace: &Trace) -> String {
@@ -144,8 +180,6 @@ fn folded_copies(events: &[Event]) -> HashSet<&str> {
 
 #[cfg(test)]
 mod tests {
-    use quorumail_proto::trace as proto;
-
     use super::*;
 
     fn event(kind: &str, id: &str, to: &str) -> proto::Event {
@@ -155,6 +189,24 @@ mod tests {
     fn trace(events: Vec<proto::Event>) -> Trace {
         let message = proto::Message { id: "post".into(), events, truncated: false };
         proto::SearchResponse { messages: vec![message], ..Default::default() }.into()
+    }
+
+    #[test]
+    fn an_address_shows_its_newest_mail_of_both_directions_once() {
+        let found = |messages: &[(&str, i64)]| {
+            let message = |&(id, at): &(&str, i64)| {
+                let events = vec![proto::Event { at, ..event("accepted", id, "a@x.test") }];
+                proto::Message { id: id.into(), events, truncated: false }
+            };
+            SearchResponse { messages: messages.iter().map(message).collect(), ..Default::default() }
+        };
+        let merged = |limit| {
+            let (sent, received) = ([("out", 1), ("", 2), ("self", 5)], [("", 3), ("in", 4), ("self", 5)]);
+            let all = merge(found(&sent), found(&received), limit);
+            (all.messages.iter().map(|message| message.events[0].at).collect::<Vec<_>>(), all.more)
+        };
+        assert_eq!(merged(5), (vec![1, 2, 3, 4, 5], false));
+        assert_eq!(merged(2), (vec![4, 5], true));
     }
 
     #[test]

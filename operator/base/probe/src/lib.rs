@@ -5,6 +5,7 @@
 //! Bounded in time and memory, whatever the server answers. It leaves nothing in the mailbox. RFC 5321 (SMTP), RFC 6409 (submission),
 //! RFC 3501 and RFC 9051 (IMAP).
 
+pub mod drill;
 pub mod echo;
 mod failure_text;
 mod outcome;

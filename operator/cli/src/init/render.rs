@@ -335,7 +335,11 @@ pub(super) fn steps(plan: &Plan, resources: &str, secrets: &str) -> Vec<String> 
         ),
         format!(
             "Install the operator. It needs cert-manager and, for the monitoring, the Prometheus Operator.\n\
-             OWNER/NAME is the GitHub repository of your release, in lower case.\n\n{}",
+             Replace OWNER/NAME with the GitHub repository from which you downloaded this release, in lower case.\n\
+             If you built it from source, there is no published chart. Push the image to your registry\n\
+             (docs/how-to/install-from-source.md), and replace the oci:// address and --version with\n\
+             `charts/quorumail --set image.repository=REGISTRY/quorumail,image.tag={}`.\n\n{}",
+            env!("CARGO_PKG_VERSION"),
             indented(4, &helm_command(plan)).trim_end()
         ),
         format!(

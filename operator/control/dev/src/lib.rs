@@ -29,9 +29,11 @@ pub mod layout;
 pub mod level_hold;
 pub mod nodes;
 mod normalize;
+mod office;
 pub mod onboarding;
 pub mod overlay;
 mod policies;
+pub mod process;
 mod production;
 mod relays;
 mod removals;
@@ -46,6 +48,7 @@ mod standby;
 pub mod state;
 mod tenants;
 pub mod unmanaged;
+mod verbosity;
 mod welcome;
 pub mod yaml;
 
@@ -72,10 +75,10 @@ use quorumail_crds::{MailCluster, MailClusterSpec, extension::Extended};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{mpsc, watch},
+    task::JoinSet,
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-pub use self::standby::SourceResolver;
 use self::{
     apply::{Applier, ApplyError},
     desk::Console,
@@ -85,8 +88,10 @@ use self::{
     resources::Manifests,
     standby::Takeover,
     state::{Cluster, State, StateError},
+    verbosity::progress,
     welcome::shell_word,
 };
+pub use self::{office::SampleBackup, standby::SourceResolver};
 
 /// How often the mailnodes are compared with the files although no file changed.
 const RESYNC: Duration = Duration::from_secs(30);
@@ -134,6 +139,8 @@ pub struct Extras {
     pub sample: bool,
     /// Required to create a cluster with `spec.standby` or `spec.recovery`.
     pub resolver: Option<SourceResolver>,
+    /// Without it, the sample office has no backup.
+    pub sample_backup: Option<SampleBackup>,
 }
 
 /// Why it ended.
@@ -169,7 +176,7 @@ pub async fn run_with_welcome(options: Options) -> Result<(), DevError> {
     run_with(options, Extras { welcome: true, ..Extras::default() }).await
 }
 
-/// As [`run_with_welcome`], with the built-in sample added to the files.
+/// As [`run_with_welcome`], with the built-in sample added to the files. A terminal gets only a summary.
 pub async fn run_sample(options: Options) -> Result<(), DevError> {
     run_with(options, Extras { sample: true, ..Extras::default() }).await
 }
@@ -180,8 +187,9 @@ pub async fn run_with(mut options: Options, extras: Extras) -> Result<(), DevErr
         return start(options, None, extras).await;
     }
     let state = State::open(options.data.as_deref())?;
-    let file = sample::install(state.path())?;
-    tell!("running the sample in {}; changes to it are applied automatically", file.display());
+    let file = sample::install(state.path(), !options.files.is_empty())?;
+    verbosity::be_brief_on_a_terminal();
+    progress(&format!("running the sample in {}; changes to it are applied automatically", file.display()));
     options.files.push(file);
     start(options, Some(state), Extras { welcome: true, ..extras }).await
 }
@@ -219,8 +227,8 @@ async fn start(mut options: Options, state: Option<State>, extras: Extras) -> Re
 
     let keep = if state.is_temporary() { "; it is removed on exit, use --data DIR to keep it" } else { "" };
     let dir = state.path().display();
-    tell!("state and logs are in {dir}{keep}");
-    tell!("check with: {} --dev {} status", shell_word(&own_command()), shell_word(&dir.to_string()));
+    progress(&format!("state and logs are in {dir}{keep}"));
+    progress(&format!("check with: {} --dev {} status", own_command(), shell_word(&dir.to_string())));
 
     let client = |addresses: &[String]| {
         AdminClient::new(addresses, &certificates.authority.cert, &certificates.operator)
@@ -240,7 +248,7 @@ async fn start(mut options: Options, state: Option<State>, extras: Extras) -> Re
     let told = BTreeSet::new();
     let mut service = Service {
         options,
-        welcome: extras.welcome,
+        extras,
         takeover,
         repository_problems,
         program,
@@ -256,6 +264,7 @@ async fn start(mut options: Options, state: Option<State>, extras: Extras) -> Re
         every_node,
         console,
         echo: None,
+        sample_backup: JoinSet::new(),
     };
     service.run(nodes, stop).await
 }
@@ -292,10 +301,10 @@ fn resumed_files(dir: &Path) -> Result<Vec<PathBuf>, DevError> {
     Ok(files)
 }
 
-/// The command with which the user runs this program, which may not be in their `PATH`.
+/// The shell word with which the user runs this program, which may not be in their `PATH`.
 fn own_command() -> String {
     let invoked = std::env::args_os().next().map(PathBuf::from).filter(|path| path.ends_with("quorumail"));
-    invoked.map_or_else(|| "quorumail".to_owned(), |path| path.display().to_string())
+    invoked.map_or_else(|| "quorumail".to_owned(), |path| shell_word(&path.display().to_string()))
 }
 
 /// When to look at the files again although none has changed.
@@ -314,8 +323,7 @@ struct Service {
     /// Before `state`, so that its tasks end before a temporary directory is removed.
     console: Console,
     options: Options,
-    /// Whether to send a welcome message once the nodes are ready.
-    welcome: bool,
+    extras: Extras,
     /// Present if the cluster started as a standby or a recovery.
     takeover: Option<Takeover>,
     repository_problems: Vec<String>,
@@ -338,6 +346,8 @@ struct Service {
     every_node: Vec<AdminClient>,
     /// Present once the cluster is ready.
     echo: Option<echo::EchoTask>,
+    /// The backup of a new sample office.
+    sample_backup: JoinSet<()>,
 }
 
 impl Service {
@@ -352,6 +362,7 @@ impl Service {
             () = self.serve(&mut fleet, is_ready) => Ok(()),
         };
         self.echo = None;
+        self.sample_backup.shutdown().await;
         self.console.stop().await;
         fleet.stop(|_| true).await;
         result.map_err(DevError::Node)
@@ -382,13 +393,10 @@ impl Service {
         }
         say("ready");
         let first = fleet.nodes().next().map(|node| node.place);
-        if let Some(place) = first.filter(|_| self.welcome) {
-            let desks = self.console.desks().await;
-            match welcome::send(&resources, &desks, place, self.state.path()).await {
-                Ok(instructions) => tell!("{instructions}"),
-                Err(reason) => tell!("failed to send the welcome message: {reason}"),
-            }
+        if let Some(place) = first.filter(|_| self.extras.welcome) {
+            self.welcome(&resources, place).await;
         }
+        verbosity::end_start();
         self.echo = Some(echo::EchoTask::default());
         self.follow_echo(&resources);
         drop(resources);
@@ -410,6 +418,35 @@ impl Service {
             };
             self.console.start_work();
             next = Instant::now() + pause;
+        }
+    }
+
+    /// Sends the welcome message, fills a new sample office, and says how to log in.
+    async fn welcome(&mut self, resources: &Manifests, place: Place) {
+        let (dir, desks) = (self.state.path(), self.console.desks().await);
+        let sent = welcome::send(resources, &desks, place, dir).await;
+        let new_office = self.every_node.first().filter(|_| self.extras.sample && office::is_planned(dir));
+        if let Some(admin) = new_office
+            && let Err(reason) = office::fill(resources, admin, place, dir).await
+        {
+            tell!("failed to fill the sample office: {reason}");
+        }
+        // In the background, because it takes longest and neither the user nor the files need wait for it.
+        if let Some(take) = self.extras.sample_backup.filter(|_| new_office.is_some()) {
+            self.sample_backup.spawn(office::back_up(take, dir.to_owned(), self.cluster.admin.clone()));
+        }
+        match sent {
+            Ok(sent) if verbosity::is_brief() => {
+                let has_backup = !self.sample_backup.is_empty() || office::backup_paths(dir).1.exists();
+                tell!("{}", sent.summary(desks.first(), place, &self.state, has_backup));
+            }
+            Ok(sent) => tell!("{}", sent.instructions(resources, desks.first(), place, dir)),
+            Err(reason) => {
+                tell!(
+                    "failed to send the welcome message: {reason}; state and logs are in {}",
+                    dir.display()
+                );
+            }
         }
     }
 
@@ -473,12 +510,13 @@ impl Service {
             Ok(outcome) => {
                 self.console.publish(resources, &self.applier.memory.observations, &self.cluster.admin, true);
                 for (address, password) in outcome.new_passwords {
-                    tell!("generated password for {address}: {password} (saved in {})", state::CREDENTIALS);
+                    let file = state::CREDENTIALS;
+                    progress(&format!("generated password for {address}: {password} (saved in {file})"));
                 }
                 match outcome.changes {
                     0 => {}
-                    1 => tell!("applied 1 change"),
-                    many => tell!("applied {many} changes"),
+                    1 => progress("applied 1 change"),
+                    many => progress(&format!("applied {many} changes")),
                 }
                 self.tell(outcome.problems);
                 true

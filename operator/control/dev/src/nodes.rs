@@ -25,7 +25,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::layout::Place;
+use crate::{
+    layout::Place,
+    process::{self, Process},
+    state, verbosity,
+};
 
 /// The file beside a node's configuration that holds its environment variables, one on each line.
 pub(crate) const ENVIRONMENT_FILE: &str = "environment";
@@ -69,9 +73,12 @@ impl Node {
             // Waiting for a child closes its standard input first, unless somebody else has it.
             let _stdin = child.stdin.take();
             let status = tokio::select! {
-                status = child.wait() => status?,
-                () = stopped(&mut stop) => return self.end(child).await,
+                status = child.wait() => Some(status?),
+                () = stopped(&mut stop) => None,
             };
+            // `Process::kill` does not trust a record that is left behind.
+            let _ = state::remove(&self.config.with_file_name(process::FILE));
+            let Some(status) = status else { return self.end(child).await };
             self.tell_end(status);
             failures += u32::from(!*ready.borrow());
             if failures >= MAX_START_FAILURES || failures > 0 && !self.restart {
@@ -109,6 +116,11 @@ impl Node {
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.program.display())))?;
         // A child that has been waited for has no pid; this one was just started.
         let pid = child.id().unwrap_or_default();
+        let record = Process { pid, restarts: self.restart, supervisor: std::process::id() };
+        // The node must start on a full disk too.
+        if let Err(error) = state::write_json(&self.config.with_file_name(process::FILE), &record) {
+            tell!("warning: {error}");
+        }
         let line = serde_json::to_string(&self.place.announcement(pid)).map_err(io::Error::other)?;
         say(&line);
         Ok(child)
@@ -158,7 +170,7 @@ impl Node {
     pub async fn wait_until_ready(&self) {
         let mut tell_at = Instant::now() + Duration::from_secs(15);
         while let Err(reason) = self.probe().await {
-            if crate::state::is_refused(&self.config.with_file_name("data")) {
+            if state::is_refused(&self.config.with_file_name("data")) {
                 return;
             }
             if Instant::now() >= tell_at {
@@ -170,8 +182,11 @@ impl Node {
     }
 }
 
-/// Writes a line to standard output. Nobody listening is no reason to end the nodes.
+/// Writes a line for programs to standard output. Nobody listening is no reason to end the nodes.
 pub fn say(line: &str) {
+    if verbosity::is_brief() {
+        return;
+    }
     let mut out = io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }

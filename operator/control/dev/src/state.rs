@@ -10,6 +10,9 @@
 //! dns.json           the DNS records that the domains need, by domain
 //! overlay.json       changes that the console and the CLI made to the resources
 //! sample.yaml        the resources of `--sample`
+//! office-planned     exists until the sample office has its mail
+//! backups/           the backup of the sample office; backup.key is its key
+//! drill.lock         held while a `quorumail drill` runs
 //! welcomed           the address that got the welcome message
 //! sources.json       the files that the overlay applies to
 //! console/           state of the support desks that is kept outside the mailnodes
@@ -19,7 +22,7 @@
 //! relay/, relay-N/   the keys of the Secret of spec.smtp.relay, and of entry N of spec.smtp.relays
 //! sso-client, sso-ca the client's secret and the CA of spec.sso
 //! refused-N-TIME/    the refused volume of a node that was removed
-//! node-N/            mailnode.yaml, mailnode.log, and data/
+//! node-N/            mailnode.yaml, mailnode.log, process.json, and data/
 //! ```
 
 use std::{

@@ -63,7 +63,7 @@ pub fn open(dir: &Path) -> Result<Vec<Desk>, DeskError> {
     desks(dir, &Arc::new(snapshot), &admin, &watch::channel(0).1)
 }
 
-fn connect(dir: &Path, addresses: &[String]) -> Result<AdminClient, DeskError> {
+pub(crate) fn connect(dir: &Path, addresses: &[String]) -> Result<AdminClient, DeskError> {
     let read = |name| state::read_text(&state::pki_dir(dir, "operator").join(name));
     let identity = CertifiedPem { cert: read(CERT_KEY)?, key: read(KEY_KEY)? };
     Ok(AdminClient::new(addresses, &read(CA_KEY)?, &identity)?)
