@@ -31,8 +31,8 @@ const MAX_SENDERS: usize = 1_000;
 pub(crate) struct FromMailmanArgs {
     /// Address of the list.
     list: String,
-    /// The configuration, rosters and bans as JSON from the REST API, or members with one address on each line, in any
-    /// order; `-` reads standard input.
+    /// The configuration, rosters, bans, header filters and addresses as JSON from the REST API, or members with one
+    /// address on each line, in any order; `-` reads standard input.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// The output of `mailman members --role owner`.
@@ -82,6 +82,13 @@ struct Export {
     nomail: BTreeSet<String>,
     /// Mailman's `moderation_action` of single members and other senders.
     actions: BTreeMap<String, String>,
+    /// That of the entries in the roster of non-members, which Mailman keeps after they have joined.
+    nonmembers: BTreeMap<String, String>,
+    /// The member that each of Mailman's users is, by the user's link.
+    users: BTreeMap<String, String>,
+    /// The site's addresses, each with its user and whether it is verified. `None` if they were not given.
+    linked: Option<BTreeMap<String, (String, bool)>>,
+    has_header_filters: bool,
     allowed: BTreeSet<String>,
     banned: BTreeSet<String>,
     /// The senders with [`Rule::Filter`].
@@ -91,6 +98,8 @@ struct Export {
     /// Mailman's ids of the lists that the files are about.
     list_ids: BTreeSet<String>,
     notes: Vec<String>,
+    /// The notes that also concern `--set-delivery`.
+    delivery_notes: Vec<String>,
     errors: Vec<String>,
 }
 
@@ -181,6 +190,7 @@ pub(crate) async fn run(target: &Target, format: Format, args: &FromMailmanArgs)
             export.errors.len()
         )));
     }
+    export.delivery_notes.iter().for_each(|note| eprintln!("note: {note}"));
     if args.set_delivery {
         return list_delivery::set(target, &address, choices).await;
     }

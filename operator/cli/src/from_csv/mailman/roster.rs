@@ -3,17 +3,24 @@
 use quorumail_crds::mailinglist::ListRole;
 use serde_json::{Map, Value};
 
-use super::{Export, Listing, Rule, columns};
+use super::{Export, Listing, MAX_SENDERS, Rule, columns, joined};
 use crate::list_delivery::Delivery;
 
 impl Export {
     /// Adds a file. `listing` says what its addresses are, unless it is JSON.
     pub(super) fn read(&mut self, name: &str, text: &str, listing: Listing) {
-        // `mailman members` prints nothing if no member has made a choice.
-        if text.trim().is_empty() && matches!(listing, Listing::Role(_)) {
-            self.errors.push(format!("{name}: it is empty, so its export has probably failed"));
+        if text.trim().is_empty() {
+            match listing {
+                Listing::Role(_) => self.errors.push(format!("{name}: it is empty, so its export has probably failed")),
+                Listing::Choice(_) => self.delivery_notes.push(format!(
+                    "{name} is empty: either no member has made this choice, or `mailman members` has failed, as it \
+                     does when root runs it"
+                )),
+            }
             return;
         }
+        // An export without entries does not say what it is.
+        self.has_header_filters |= name.contains("header-matches");
         if text.trim_start().starts_with('{') {
             let read = match listing {
                 Listing::Choice(_) => Err("this option takes the output of `mailman members`".to_owned()),
@@ -83,7 +90,21 @@ impl Export {
     }
 
     fn add_entry(&mut self, entry: &Value) -> Result<(), String> {
-        let email = entry["email"].as_str().ok_or("it has no `email`")?;
+        if let (Some(header), Some(pattern)) = (entry["header"].as_str(), entry["pattern"].as_str()) {
+            let action = entry["action"].as_str().unwrap_or("the site's default");
+            self.has_header_filters = true;
+            self.notes.push(format!(
+                "not carried over: the header filter {header:?} matching {pattern:?}, with the action {action:?}"
+            ));
+            return Ok(());
+        }
+        let (email, user) = (entry["email"].as_str().ok_or("it has no `email`")?, entry["user"].as_str());
+        if entry["role"].is_null() && entry["original_email"].is_string() {
+            let link =
+                user.map(|user| (email.to_lowercase(), (user.to_owned(), entry["verified_on"].is_string())));
+            self.linked.get_or_insert_default().extend(link);
+            return Ok(());
+        }
         self.list_ids.extend(entry["list_id"].as_str().map(str::to_owned));
         let action = entry["moderation_action"].as_str();
         let is_ban = entry["self_link"].as_str().is_some_and(|link| link.contains("/bans/"));
@@ -94,12 +115,7 @@ impl Export {
             }
             // Mailman records everyone who has ever written to the list.
             Some("nonmember") => {
-                match action {
-                    Some("accept" | "defer") => self.add_sender("the non-member", email, Rule::Accept),
-                    Some("reject" | "discard") => self.add_sender("the non-member", email, Rule::Filter),
-                    Some(action) => drop(self.actions.insert(email.to_lowercase(), action.to_owned())),
-                    None => {}
-                }
+                self.nonmembers.extend(action.map(|action| (email.to_owned(), action.to_owned())));
                 return Ok(());
             }
             Some("member") => ListRole::Member,
@@ -113,9 +129,72 @@ impl Export {
                 self.digest.insert(address.clone());
             }
             self.actions.extend(action.map(|action| (address.clone(), action.to_owned())));
+            self.users.extend(user.map(|user| (user.to_owned(), address.clone())));
         }
         self.add(address, Listing::Role(role));
         Ok(())
+    }
+
+    /// The member whose user also has this address, and whether it is verified.
+    fn member_behind(&self, address: &str) -> Option<(&String, bool)> {
+        let (user, is_verified) = self.linked.as_ref()?.get(address)?;
+        Some((self.users.get(user).filter(|_| !self.subscribers.contains(address))?, *is_verified))
+    }
+
+    /// Mailman applies its rules for non-members to no address of a member.
+    pub(super) fn is_member(&self, address: &str) -> bool {
+        let address = address.to_lowercase();
+        self.subscribers.contains(&address) || self.member_behind(&address).is_some()
+    }
+
+    /// Call it once all rosters are read.
+    pub(super) fn add_nonmembers(&mut self) {
+        for (email, action) in std::mem::take(&mut self.nonmembers) {
+            match action.as_str() {
+                _ if self.is_member(&email) => {}
+                "accept" | "defer" => self.add_sender("the non-member", &email, Rule::Accept),
+                "reject" | "discard" => self.add_sender("the non-member", &email, Rule::Filter),
+                _ => drop(self.actions.insert(email.to_lowercase(), action)),
+            }
+        }
+    }
+
+    /// In Mailman, members also post from the other addresses of their user. Call it once their own rights are known.
+    pub(super) fn add_linked_addresses(&mut self, posting: &str) {
+        let Some(linked) = &self.linked else {
+            self.notes.push(
+                "members' linked addresses were not given, so posts from them count as those of non-members; export \
+                 `addresses`"
+                    .to_owned(),
+            );
+            return;
+        };
+        let (mut allowed, mut banned, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+        for address in linked.keys() {
+            let Some((member, is_verified)) = self.member_behind(address) else { continue };
+            let is_held = self.actions.get(member).is_some_and(|action| action == "hold");
+            let may_post = self.allowed.contains(member)
+                || self.roles.get(member) == Some(&ListRole::Owner)
+                || (posting == "Members" && !is_held);
+            let has_room = self.allowed.len() + allowed.len() < MAX_SENDERS;
+            match columns::address(address) {
+                Ok(address) if self.banned.contains(member) => banned.push(address),
+                _ if posting == "Anyone" => {}
+                Ok(address) if may_post && is_verified && has_room => allowed.push(address),
+                _ => notes.push(format!(
+                    "not carried over: {address:?}, a linked address of {member}; its posts count as a non-member's"
+                )),
+            }
+        }
+        if !allowed.is_empty() {
+            notes.push(format!(
+                "linked addresses of members are now in `allowedSenders`: {}",
+                joined(&allowed)
+            ));
+        }
+        self.allowed.extend(allowed);
+        self.banned.extend(banned);
+        self.notes.extend(notes);
     }
 
     /// Records the rule for an address, or a regular expression that matches one domain.

@@ -66,7 +66,15 @@ impl Export {
                 self.notes.push("no configuration was given, so the list has the default settings".to_owned())
             }
         }
-        self.add_actions(spec["posting"].as_str().unwrap_or("Members"));
+        let posting = spec["posting"].as_str().unwrap_or("Members");
+        self.add_nonmembers();
+        self.add_actions(posting);
+        self.add_linked_addresses(posting);
+        if !self.has_header_filters {
+            self.notes.push(
+                "header filters are not carried over; export `header-matches` to have them named".to_owned(),
+            );
+        }
         self.add_filters();
         for (field, senders) in [("allowedSenders", &self.allowed), ("bannedSenders", &self.banned)] {
             if !senders.is_empty() {
@@ -84,7 +92,9 @@ impl Export {
         ] {
             let patterns = config.remove(key).unwrap_or_default();
             for pattern in patterns.as_array().into_iter().flatten().filter_map(Value::as_str) {
-                self.add_sender(key, pattern, rule);
+                if rule != Rule::Accept || !self.is_member(pattern) {
+                    self.add_sender(key, pattern, rule);
+                }
             }
         }
         let prefix = take(&mut config, "subject_prefix").trim().to_owned();

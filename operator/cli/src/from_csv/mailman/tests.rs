@@ -99,6 +99,7 @@ fn a_choice_makes_nobody_a_member() {
     let found = export(&[(MEMBERS, "a@example.org\n"), (nomail, ""), (nomail, "b@example.org\n")]);
     assert_eq!(found.errors, ["file: line 1: b@example.org is in no roster"]);
     assert_eq!(found.roles.len(), 1);
+    assert!(matches!(&found.delivery_notes[..], [note] if note.starts_with("file is empty")));
 }
 
 #[test]
@@ -120,6 +121,52 @@ fn an_accepted_member_of_an_announcement_list_is_an_allowed_sender() {
     let spec = export(&[(MEMBERS, &config.to_string()), (MEMBERS, &boss)]).spec("dev@example.org");
     assert_eq!(spec["posting"], "Owners");
     assert_eq!(spec["allowedSenders"], json!(["boss@a.test"]));
+}
+
+#[test]
+fn a_membership_wins_over_an_old_entry_as_a_non_member() {
+    let entry = |email: &str, role: &str, action: &str| {
+        json!({
+            "email": email, "role": role, "moderation_action": action,
+        })
+    };
+    let config = json!({"posting_address": "dev@example.org", "default_member_action": "hold"}).to_string();
+    let members =
+        collection(&[json!({"email": "a@a.test", "role": "member"}), entry("b@a.test", "member", "accept")]);
+    let others =
+        collection(&[entry("A@a.test", "nonmember", "accept"), entry("b@a.test", "nonmember", "hold")]);
+    for [first, second] in [[&members, &others], [&others, &members]] {
+        let spec = export(&[(MEMBERS, &config), (MEMBERS, first), (MEMBERS, second)]).spec("dev@example.org");
+        assert_eq!(spec["allowedSenders"], json!(["b@a.test"]));
+    }
+}
+
+#[test]
+fn linked_addresses_and_header_filters_are_imported_or_named() {
+    let address = |email: &str, user: &str, verified: Value| {
+        json!({
+            "email": email, "original_email": email, "user": user, "verified_on": verified,
+        })
+    };
+    let entries = collection(&[
+        json!({"email": "a@a.test", "role": "member", "user": "/users/1"}),
+        json!({"email": "troll@a.test", "role": "member", "user": "/users/2", "moderation_action": "discard"}),
+        address("a@a.test", "/users/1", json!("2020-01-01")),
+        address("a@home.test", "/users/1", json!("2020-01-01")),
+        address("a@claimed.test", "/users/1", Value::Null),
+        address("troll@home.test", "/users/2", json!("2020-01-01")),
+        address("stranger@a.test", "/users/3", json!("2020-01-01")),
+        json!({"header": "x-spam", "pattern": "^yes", "action": "discard", "position": 0}),
+    ]);
+    let mut found = export(&[(MEMBERS, &entries)]);
+    let spec = found.spec("dev@example.org");
+    assert_eq!(spec["allowedSenders"], json!(["a@home.test"]));
+    assert_eq!(spec["bannedSenders"], json!(["troll@a.test", "troll@home.test"]));
+    let notes = found.notes.join("\n");
+    assert!(notes.contains("a@claimed.test") && notes.contains(r#""x-spam" matching "^yes""#), "{notes}");
+    assert!(found.errors.is_empty() && !notes.contains("export `"), "{:?} {notes}", found.errors);
+    let (_, notes) = configured(json!({}));
+    assert!(notes.contains("export `addresses`") && notes.contains("export `header-matches`"), "{notes}");
 }
 
 #[test]
