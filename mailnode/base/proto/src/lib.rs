@@ -18,6 +18,7 @@ pub mod trace {
 }
 
 pub mod extension;
+mod list_entry;
 mod secret;
 mod settings;
 

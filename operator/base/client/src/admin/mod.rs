@@ -14,6 +14,7 @@ mod import;
 mod inspect;
 mod keep;
 mod list_digests;
+mod list_entries;
 mod mailbox_data;
 mod mailbox_policies;
 mod migration;
