@@ -24,6 +24,7 @@ NAMES = "alice bob carol dora room team".split()
 ALICE, BOB, CAROL, DORA, ROOM, TEAM = (f"{name}@example.org" for name in NAMES)
 # SPF proves the first two, but not the third.
 PARTNER, COLLEAGUE, UNPROVEN = "pat@partner.example", "sam@partner.example", "una@unproven.example"
+CREW = "crew@example.org"
 SPECS = {
     BOB: {"aliases": ["robert@example.org"]},
     ROOM: {"room": True},
@@ -42,6 +43,8 @@ def dev(tmp_path_factory):
         passwords(),
         *(mailbox(f"{name}@example.org", **SPECS.get(f"{name}@example.org", {})) for name in NAMES),
     ]
+    crew = {"address": CREW, "posting": "Anyone", "members": [{"address": DORA}]}
+    resources.append(manifest("MailingList", "crew", crew))
     directory, extra = tmp_path_factory.mktemp("invitations"), ["--dns-server", dns.address]
     try:
         with Dev(directory, {"all.yaml": documents(resources)}, nodes=1, extra=extra) as cluster:
@@ -273,6 +276,18 @@ def test_only_the_authenticated_organizer_changes_or_cancels_an_event(dev, users
     assert dora.copy_of("visit") == before
     send(dev, PARTNER, DORA, "CANCEL", *entry("visit", *invited, "SEQUENCE:3", day=4))
     assert "STATUS:CANCELLED" in dora.copy_of("visit")[1]
+
+
+def test_a_proven_outside_organizer_invites_and_cancels_through_a_list(dev, users):
+    dora, invited = users[3], people(PARTNER, CREW)
+    send(dev, PARTNER, CREW, "REQUEST", *entry("fair", *invited, day=6))
+    eventually(lambda: dora.copy_of("fair")[0])
+    send(dev, UNPROVEN, CREW, "REQUEST", *entry("unproven-fair", *people(UNPROVEN, CREW), day=6))
+    send(dev, COLLEAGUE, CREW, "CANCEL", *entry("fair", *invited, "SEQUENCE:1", day=6))
+    eventually(lambda: len(subjects(dora, "fair")) == 3)
+    assert "STATUS:CANCELLED" not in dora.copy_of("fair")[1] and not dora.copy_of("unproven-fair")[0]
+    send(dev, PARTNER, CREW, "CANCEL", *entry("fair", *invited, "SEQUENCE:1", day=6))
+    eventually(lambda: "STATUS:CANCELLED" in dora.copy_of("fair")[1])
 
 
 def part_of(client, subject):

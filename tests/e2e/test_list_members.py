@@ -193,7 +193,7 @@ def test_the_moderator_gets_the_text_of_a_held_post_and_a_proven_author_a_notice
     assert "Subject: a question" in arrived(dev, DORA, f"Your message to {at('held')} awaits approval").get_content()
 
     def notices():
-        return [each.get_content() for each in received(dev, CAROL, f"A message to {at('held')} requires approval")]
+        return [each.get_content() for each in received(dev, CAROL, f" to {at('held')} requires approval")]
 
     mail.wait_for(lambda: len(notices()) == 2, what="both notices")
     assert any("> May I come, too?" in text for text in notices())

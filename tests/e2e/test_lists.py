@@ -184,7 +184,7 @@ def test_what_is_not_for_the_list_is_refused_or_waits(three):
     assert "not a member" in held["forged"]["reason"] and "bytes" in held["large"]["reason"]
     assert stranger["X-Token"] in command(three, "show", "announce@example.org", held["let me in"]["id"])
     # By mail, by command, and away.
-    notice = mail.wait_for(lambda: [m for m in found(three, "carol", "Subject", "A message to announce@example.org requires approval")
+    notice = mail.wait_for(lambda: [m for m in found(three, "carol", "Subject", "announce@example.org requires approval")
                                     if held["let me in"]["id"] in m.get_content()], what="a notice")[0]
     assert notice["Auto-Submitted"] == "auto-generated"
     answer(three, "carol", notice, "approve")
@@ -385,7 +385,7 @@ def test_what_a_list_tells_people_goes_where_they_forward_it_and_does_not_wait_f
     # Anybody can ask in the name of somebody who is not there: no person has to look after that.
     mail.send(three.node(0)["smtp"], mail.message("nobody@example.org", "open-leave@example.org", "let me go"))
     post(three, "distant", sender="alice", subject="is anybody there?")
-    notice = one(three, "dora", "Subject", "A message to distant@example.org requires approval")
+    notice = one(three, "dora", "Subject", "to distant@example.org requires approval")
     answer(three, "dora", notice, "refuse")
     assert state(three, "distant")["held"] == 0
     mail.wait_for(lambda: waiting(three) == 0, what="the end of the queue")

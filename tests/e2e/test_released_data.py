@@ -210,6 +210,8 @@ def test_a_data_directory_of_the_release_opens_whole(release, expected, clock_of
             assert expected["keyKinds"]["absent"] == []
             check_same(features.backed_up(empty), expected["backedUp"])
             check_same(features.on_disk(empty, expected["kept"]), expected["onDisk"])
+            [joined] = ask(empty, "mailbox", "access", features.ERIN)["listAdditions"]["unattributed"]
+            assert (joined["address"], joined["detail"]) == (features.HUGO, "Origin not recorded")
         if release.level >= 4:
             check_same(level4.on_disk(empty, expected["kept"]), expected["onDisk4"])
         if release.level >= 5:

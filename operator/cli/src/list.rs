@@ -4,7 +4,12 @@ use std::collections::HashMap;
 
 use clap::Subcommand;
 use jiff::Timestamp;
-use quorumail_proto::admin::{ActOnListRequest, ListState, act_on_list_request::Action, list_member::Role};
+use quorumail_proto::admin::{
+    ActOnListRequest, ListState, MailingListEntry,
+    act_on_list_request::Action,
+    list_member::Role,
+    mailing_list_entry::{Kind, Origin},
+};
 use serde::Serialize;
 
 use crate::{
@@ -98,6 +103,12 @@ struct Member {
     bounces: u32,
     suspended: bool,
     delivery: &'static str,
+    /// `None` for a member whom only the resource declares.
+    origin: Option<&'static str>,
+    added_by: Option<String>,
+    added_at: Option<Timestamp>,
+    #[serde(skip)]
+    origin_text: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -147,7 +158,13 @@ async fn members(target: &Target, list: &str) -> Result<Vec<Member>, Failure> {
     let chosen: HashMap<String, &'static str> =
         digest.chain(chosen.nothing.into_iter().map(|member| (member, "nothing"))).collect();
     let mut members: Vec<Member> = state.all.into_iter().map(Member::from).collect();
+    let entries = client.list_entries(list).await?.into_iter().filter(|entry| entry.kind() == Kind::Member);
+    let mut entries: HashMap<String, MailingListEntry> =
+        entries.map(|entry| (entry.address.clone(), entry)).collect();
     for member in &mut members {
+        if member.joined {
+            member.set_origin(entries.remove(&member.address.to_lowercase()).unwrap_or_default());
+        }
         member.delivery = chosen.get(&member.address.to_lowercase()).copied().unwrap_or(member.delivery);
     }
     Ok(members)
@@ -203,7 +220,26 @@ impl From<quorumail_proto::admin::ListMemberState> for Member {
             bounces: member.bounces,
             suspended: member.suspended,
             delivery: "posts",
+            origin: None,
+            added_by: None,
+            added_at: None,
+            origin_text: String::new(),
         }
+    }
+}
+
+impl Member {
+    fn set_origin(&mut self, entry: MailingListEntry) {
+        self.origin = Some(match entry.origin() {
+            Origin::Mail => "mail",
+            Origin::AccountPage => "accountPage",
+            Origin::Owner => "owner",
+            Origin::Moderator => "moderator",
+            Origin::Administrator => "administrator",
+            _ => "unknown",
+        });
+        (self.origin_text, self.added_at) = (entry.origin_text(), output::instant(entry.at));
+        self.added_by = Some(entry.by).filter(|by| !by.is_empty());
     }
 }
 
@@ -258,9 +294,11 @@ fn members_table(members: &[Member]) -> String {
             state.to_owned(),
             member.bounces.to_string(),
             member.delivery.to_owned(),
+            member.added_at.map(|at| format!("{at:.0}")).unwrap_or_default(),
+            member.origin_text.clone(),
         ]
     });
-    output::table(["MEMBER", "ROLE", "STATE", "BOUNCES", "DELIVERY"], rows)
+    output::table(["MEMBER", "ROLE", "STATE", "BOUNCES", "DELIVERY", "ADDED", "ORIGIN"], rows)
 }
 
 fn held_table(held: &[Held], now: Timestamp) -> String {

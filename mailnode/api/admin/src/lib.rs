@@ -22,6 +22,7 @@ mod import;
 pub mod inspect;
 pub mod keep;
 pub mod list_digests;
+pub mod list_entries;
 mod lists;
 mod mailbox;
 pub mod mailbox_data;

@@ -4,12 +4,17 @@
 //! From. Both are in the stored message, above anything that a sender wrote, and neither scripts nor rules can edit
 //! Received or From. So the proof needs no key, and is the same after moderation, a restore, a takeover or an upgrade.
 
+use bytes::Bytes;
 use quorumail_authentication::{self as authentication, PublishedPolicy};
-use quorumail_message::{Address, Domain, list};
-use quorumail_screening::marks;
+use quorumail_message::{Address, Domain, headers, list, percent};
+use quorumail_screening::{Assessment, assessment::FIELD, marks};
 use quorumail_store::{Directory, ListRecord};
 
 use crate::{Incoming, Lists};
+
+/// Begins the value of an assessment field, which no sender can write and which never leaves the cluster.
+const ORGANIZER_MARK: &str = "calendar-author=";
+const CALENDAR_TYPE: &[u8] = b"text/calendar";
 
 /// The author in the From field of a list's post or copy, if they logged in here to send it.
 pub fn logged_in(post: &[u8]) -> Option<Address> {
@@ -18,6 +23,38 @@ pub fn logged_in(post: &[u8]) -> Option<Address> {
         && marks::own_values(post, "List-Id").next().is_some()
         && list::names_its_author(post);
     authentication::author(post).filter(|_| is_proven)?.parse().ok()
+}
+
+/// The outside author of a list's post or copy with a calendar, if SPF or DKIM proved them when the post arrived. The
+/// list may have replaced From since.
+pub fn proven_organizer(post: &[u8]) -> Option<Address> {
+    let marked =
+        marks::own_values(post, FIELD).find_map(|value| percent::decode(value.strip_prefix(ORGANIZER_MARK)?));
+    Address::parse_foreign(&marked?).ok()
+}
+
+/// A list's rewritten post, which has lost its assessment, with the mark that [`proven_organizer`] reads.
+pub(crate) fn with_organizer_mark(incoming: &Incoming<'_>, rewritten: Bytes) -> Bytes {
+    let (author, body) = (&incoming.author, &incoming.body);
+    let is_proven = || {
+        author.is_shown
+            && !author.is_ours
+            && Assessment::of_message(body).author_authenticated
+            && body.windows(CALENDAR_TYPE.len()).any(|word| word.eq_ignore_ascii_case(CALENDAR_TYPE))
+    };
+    let of_outer_list = proven_organizer(body).filter(|_| author.has_passed);
+    match of_outer_list.or_else(|| from_address(body).filter(|_| is_proven())) {
+        Some(organizer) => {
+            headers::prepend(&format!("{FIELD}: {ORGANIZER_MARK}{}\r\n", list::uri(&organizer)), &rewritten)
+        }
+        None => rewritten,
+    }
+}
+
+/// All valid addresses in the From fields.
+pub(crate) fn written_authors(message: &[u8]) -> Vec<Address> {
+    let written = authentication::from::authors(message).unwrap_or_default();
+    written.iter().filter_map(|author| Address::parse_foreign(author).ok()).collect()
 }
 
 /// The only address in the From field.
@@ -158,6 +195,28 @@ mod tests {
         }
         let unjudged = testkit::received("ESMTPSA") + "List-Id: <x>\r\nFrom: bob@example.org\r\n\r\n";
         assert_eq!(logged_in(unjudged.as_bytes()), None);
+    }
+
+    #[test]
+    fn only_the_proven_outside_author_of_a_calendar_is_marked() {
+        let marked = |top: &str, media_type: &str, is_shown: bool, has_passed: bool| {
+            let received = testkit::received("ESMTPS");
+            let body =
+                format!("{top}{received}From: pat@partner.test\r\nContent-Type: {media_type}\r\n\r\n").into();
+            let author = crate::Author { is_shown, has_passed, ..crate::Author::default() };
+            let id = quorumail_store::QueueId(1);
+            let incoming = Incoming { id, reverse_path: None, author, body, eight_bit: false };
+            proven_organizer(&with_organizer_mark(&incoming, post("ESMTPS", "pat@partner.test", true)))
+        };
+        let proven = Assessment { author_authenticated: true, ..Assessment::default() }.to_header();
+        assert_eq!(marked(&proven, "Text/Calendar", true, false), "pat@partner.test".parse().ok());
+        assert_eq!(marked("", "text/calendar", true, false), None);
+        assert_eq!(marked(&proven, "text/calendar", false, false), None);
+        assert_eq!(marked(&proven, "text/plain", true, false), None);
+        let earlier = format!("{FIELD}: {ORGANIZER_MARK}sam%40partner.test\r\n");
+        assert_eq!(marked(&earlier, "text/calendar", false, true), "sam@partner.test".parse().ok());
+        assert_eq!(marked(&earlier, "text/calendar", true, false), None);
+        assert_eq!(proven_organizer((testkit::received("ESMTPS") + &earlier + "\r\n").as_bytes()), None);
     }
 
     #[tokio::test]

@@ -1,16 +1,9 @@
 //! Reads and changes how members receive a list's posts: one by one, in a daily digest, or not at all. ADR 69.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
-use quorumail_access::{
-    data::MailboxData,
-    groups::{self, Groups},
-    mailbox::MailboxError,
-};
+use quorumail_access::{groups, mailbox::MailboxError};
 use quorumail_message::Address;
 use quorumail_store::{
     DeliveryChoices, GROUPS_LEVEL, ListRecord, MAX_LIST_MEMBERS, MAX_SUBSCRIBERS, MemberDelivery, Op,
@@ -52,15 +45,11 @@ fn unavailable(error: MailboxError) -> ListFailure {
 }
 
 impl Lists {
-    fn choice_records(&self, record: &ListRecord) -> MailboxData {
-        MailboxData::in_group(Arc::clone(&self.groups), Groups::group(record.partition), record.id.archive())
-    }
-
     /// The stored choices, also of a list that has become a group.
     pub(crate) async fn choices(&self, record: &ListRecord) -> Result<DeliveryChoices, ListFailure> {
         let mut records = Vec::new();
         if self.groups.consensus.level() >= GROUPS_LEVEL {
-            let data = self.choice_records(record);
+            let data = self.record_space(record);
             records = data.scan(DeliveryChoices::PREFIX).await.map_err(unavailable)?;
         }
         Ok(DeliveryChoices::new(self.groups.directory(), record, records))
@@ -130,7 +119,7 @@ impl Lists {
         members: &[&Address],
         changes: &[DeliveryChange],
     ) -> Result<Vec<Address>, ListFailure> {
-        let data = self.choice_records(record);
+        let data = self.record_space(record);
         for _ in 0..MAX_ATTEMPTS {
             let choices = self.choices(record).await?;
             let known: HashSet<String> = members.iter().map(|member| choices.key(member)).collect();

@@ -10,7 +10,6 @@ mod stamp;
 use bytes::Bytes;
 use mail_parser::MessageParser;
 use quorumail_access::groups;
-use quorumail_authentication::from::authors;
 use quorumail_message::{Address, headers, list};
 use quorumail_store::{Directory, ListRecord, ListRole, Resolution, Timestamp};
 use quorumail_token::constant_time_eq;
@@ -121,11 +120,7 @@ impl Lists {
         if author.has_passed {
             return Ok(Judgement::Relay);
         }
-        for written in authors(body).unwrap_or_default() {
-            if let Ok(written) = Address::parse_foreign(&written) {
-                self.check_not_banned(record, &written)?;
-            }
-        }
+        self.check_none_banned(record, &crate::author::written_authors(body)).await?;
         let record = self.opened_to_inner_member(record, author).await?;
         let mut standing = Standing::Stranger;
         if let Some(who) = author.address.as_ref().filter(|_| author.is_shown) {
@@ -138,7 +133,7 @@ impl Lists {
                 standing = standing.max(Standing::Member(ListRole::Member));
             }
         }
-        Ok(self.judge_standing(&record, author, standing, body.len()))
+        self.judge_standing(&record, author, standing, body.len()).await
     }
 
     /// Refuses a message that no member would get.

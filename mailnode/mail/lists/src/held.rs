@@ -104,7 +104,10 @@ fn page_at(host: &Domain, record: &ListRecord) -> String {
 
 /// The start of a message's text, with each line quoted so that none passes for a part of the notice.
 fn quoted(message: &[u8]) -> String {
-    let text = quorumail_text::Preview::of(message, message.len() as u64).text;
+    quoted_text(&quorumail_text::Preview::of(message, message.len() as u64).text)
+}
+
+pub(crate) fn quoted_text(text: &str) -> String {
     let start: String = text.chars().take(MAX_QUOTED).collect();
     let mut quoted = String::new();
     for line in start.lines().chain((start.len() < text.len()).then_some("[...]")) {

@@ -5,12 +5,15 @@
 //! fields that [`Lists::personal`] prepends when they are sent. Accepting and delivering mail is left to
 //! `quorumail-pipeline`. RFC 2369 (list fields), RFC 8058 (one-click unsubscription).
 
+pub mod approvals;
+mod audit;
 pub mod author;
 mod bounce;
 mod choices;
 mod complaints;
 mod copies;
 mod digests;
+pub mod entries;
 pub mod group;
 mod held;
 pub mod link;
@@ -23,6 +26,7 @@ pub mod policy;
 mod posting;
 mod records;
 mod requests;
+pub mod senders;
 mod subscription;
 #[cfg(test)]
 mod testkit;

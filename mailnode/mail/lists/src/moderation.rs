@@ -8,8 +8,18 @@ use quorumail_message::{Address, list};
 use quorumail_store::{ListPost, ListRecord, Op, PostState, Query, QueueId, Refusal, Reply, Resolution};
 
 use crate::{
-    Incoming, ListFailure, Lists, TIMEOUT, entry_id, failed, held::known_author, refused, token, worker,
+    Incoming, ListFailure, Lists, TIMEOUT,
+    entries::{MailingListEntry, Origin, attribution},
+    entry_id, failed,
+    held::{known_author, quoted_text},
+    notices::proven_author,
+    refused, token, worker,
 };
+
+/// The actor in the audit trail for a reply that has the token, but is not proven to be a moderator's.
+const UNVERIFIED: &str = "unverified reply";
+/// Characters of a post's subject that the subject of its notice repeats.
+const NAMED_CHARS: usize = 80;
 
 /// What becomes of a post that waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,10 +45,14 @@ impl Lists {
             return Err(refused(550, "5.6.0", text));
         };
         let gone = || refused(550, "5.7.1", "no request is pending for this address");
+        let origin = self.replying_moderator(record, incoming);
+        let actor = if origin.by.is_empty() { UNVERIFIED.to_owned() } else { origin.by.clone() };
         let held =
             self.posts(record).await?.into_iter().filter(|post| matches!(post.state, PostState::Held(_)));
         if let Some(post) = held.into_iter().find(|post| token::of_post(record, post.id) == token) {
-            let decision = if approve { Decision::Approve } else { Decision::Refuse };
+            let (decision, action) =
+                if approve { (Decision::Approve, "list.approve") } else { (Decision::Refuse, "list.reject") };
+            self.audit(record, &actor, action, &[format!("post {} from {}", post.id, post.author)]).await?;
             return match self.decide(record, post.id, decision).await {
                 Err(CommandFailure::Refused(Refusal::NotFound(_))) => Err(gone()),
                 Err(error) => Err(failed(error)),
@@ -50,7 +64,28 @@ impl Lists {
             subscriber.asked.is_some() && token::of_asker(record, &subscriber.address) == token
         });
         let asker = asker.ok_or_else(gone)?;
-        self.answer_asker(record, &asker.address, approve, incoming.id).await
+        self.audit(
+            record,
+            &actor,
+            if approve { "list.admit" } else { "list.refuse" },
+            &[asker.address.key()],
+        )
+        .await?;
+        self.answer(record, &asker.address, approve, incoming.id, origin).await
+    }
+
+    /// Anybody who has read a moderator's mail can reply, under any name.
+    fn replying_moderator(&self, record: &ListRecord, incoming: &Incoming<'_>) -> MailingListEntry {
+        let Some(who) = proven_author(incoming).filter(|who| self.is_moderator(record, who)) else {
+            return attribution(Origin::Moderator, None);
+        };
+        let directory = self.groups.directory();
+        let account = directory.owner(who).filter(|_| directory.is_hosted_for(who, &record.address));
+        let mut origin = attribution(Origin::Moderator, account.as_deref());
+        if account.is_none() {
+            origin.by = who.key();
+        }
+        origin
     }
 
     /// Whether anybody learns of what waits. Another list does not: it takes no notices. It is not known
@@ -98,7 +133,7 @@ impl Lists {
             self.held_details(record, message),
         );
         let id = entry_id(record, "held", post.id, "");
-        let subject = format!("A message to {} requires approval", record.address);
+        let subject = notice_subject(record, &post.subject, author);
         if let Err(error) = self.send_notice(record, id, &moderators, &subject, &text, Some(&answer)).await {
             tracing::warn!(post = %post.id, ?error, "failed to notify moderators of a held message");
         }
@@ -111,9 +146,20 @@ impl Lists {
         post: QueueId,
         decision: Decision,
     ) -> Result<(), CommandFailure> {
+        self.decide_with_reason(record, post, decision, "").await
+    }
+
+    /// The same, with a `reason` that the notice to the author quotes.
+    pub async fn decide_with_reason(
+        &self,
+        record: &ListRecord,
+        post: QueueId,
+        decision: Decision,
+        reason: &str,
+    ) -> Result<(), CommandFailure> {
         if decision != Decision::Approve {
             // First, so that none goes away in silence whatever fails in between. It is told once, however often this is tried.
-            self.notify_author(record, post, decision).await?;
+            self.notify_author(record, post, decision, reason).await?;
         }
         let op = Op::DecidePost { list: record.id, post, approve: decision == Decision::Approve };
         let group = Groups::group(record.partition);
@@ -134,6 +180,7 @@ impl Lists {
         record: &ListRecord,
         post: QueueId,
         decision: Decision,
+        reason: &str,
     ) -> Result<(), CommandFailure> {
         let query = Query::ListPost { list: record.id, post };
         let (post, body) = match self.groups.query(Groups::group(record.partition), &query, TIMEOUT).await {
@@ -149,10 +196,13 @@ impl Lists {
             }
             Decision::Approve | Decision::Refuse => "was rejected by a moderator".to_owned(),
         };
-        let text = format!(
+        let mut text = format!(
             "Your message to the mailing list {}\r\n{why}.\r\n\r\n  Subject: {}\r\n",
             record.address, post.subject
         );
+        if !reason.is_empty() {
+            text += &format!("\r\nThe moderator wrote:\r\n\r\n{}", quoted_text(reason));
+        }
         let id = entry_id(record, "refused", post.id, "");
         let subject = format!("Your message to {} was not distributed", record.address);
         let told = self.send_notice(record, id, &[&author], &subject, &text, None).await;
@@ -161,6 +211,16 @@ impl Lists {
                 CommandFailure::Unavailable(text)
             }
         })
+    }
+}
+
+/// The post comes first, because mail programs cut off long subjects.
+fn notice_subject(record: &ListRecord, subject: &str, author: &str) -> String {
+    let (list, subject) = (&record.address, subject.trim());
+    match subject.char_indices().nth(NAMED_CHARS) {
+        _ if subject.is_empty() => format!("A message from {author} to {list} requires approval"),
+        Some((end, _)) => format!("\"{}...\" to {list} requires approval", &subject[..end]),
+        None => format!("\"{subject}\" to {list} requires approval"),
     }
 }
 
@@ -211,6 +271,14 @@ mod tests {
             |protocol, is_hidden| known_author(&post, &testkit::post(protocol, "bob@example.org", is_hidden));
         assert_eq!(told("ESMTPSA", false), Some("bob@example.org".parse().unwrap()));
         assert_eq!((told("ESMTPSA", true), told("ESMTPS", true), told("ESMTPS", false)), (None, None, None));
+    }
+
+    #[test]
+    fn the_subject_of_a_notice_names_the_post() {
+        let named = |subject: &str| notice_subject(&testkit::list(), subject, "bob@example.net");
+        assert_eq!(named("Lunch"), "\"Lunch\" to announce@example.org requires approval");
+        assert_eq!(named(" "), "A message from bob@example.net to announce@example.org requires approval");
+        assert!(named(&"é".repeat(200)).starts_with(&format!("\"{}...\" to ", "é".repeat(NAMED_CHARS))));
     }
 
     #[test]

@@ -3,7 +3,10 @@
 //! Rights follow the account: all its addresses count, but none that a resource declared for a former holder. The
 //! caller checks [`Membership::role`] before it calls a method for moderators or owners.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -14,13 +17,15 @@ use quorumail_access::{
 use quorumail_events::{Action, Handled};
 use quorumail_message::Address;
 use quorumail_store::{
-    ListRecord, ListRole, MailboxRecord, Op, QueueId, Resolution, Subscriber, SubscriberChange, Subscription,
+    ListRecord, ListRole, MailboxRecord, Op, PostState, QueueId, Resolution, Subscriber, SubscriberChange,
+    Subscription,
 };
 
-use crate::{ListFailure, Lists, TIMEOUT, refused};
-
-/// Lists that are read at a time for one user.
-const CONCURRENT_READS: usize = 32;
+use crate::{
+    ListFailure, Lists, TIMEOUT,
+    entries::{CONCURRENCY, MailingListEntry, Origin, attribution},
+    refused,
+};
 
 /// An address that a list declares, or that has joined it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,6 +89,31 @@ pub enum Candidate {
     OtherTenant,
     /// It is in a domain of the list's tenant, but no mailbox has it.
     Unknown,
+    /// The resource or an owner has banned it.
+    Banned,
+}
+
+/// An address that an owner adds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NewMember {
+    /// Of a colleague, the primary one.
+    pub address: Address,
+    /// May be empty.
+    pub name: String,
+}
+
+impl NewMember {
+    /// A member from its parts.
+    pub fn new(address: Address, name: String) -> Self {
+        Self { address, name }
+    }
+
+    pub(crate) fn added_by(&self, owner: &MailboxRecord) -> MailingListEntry {
+        let mut origin = attribution(Origin::Owner, Some(owner));
+        origin.name.clone_from(&self.name);
+        origin
+    }
 }
 
 impl Member {
@@ -122,8 +152,12 @@ impl Roster {
 }
 
 /// The entries that somebody with these addresses has in a list's roster.
-fn entries(record: &ListRecord, is_group: bool, names: &[Address], remembered: &[Subscriber]) -> Vec<Member> {
-    let known = by_key(remembered);
+fn entries(
+    record: &ListRecord,
+    is_group: bool,
+    names: &[Address],
+    known: &HashMap<String, &Subscriber>,
+) -> Vec<Member> {
     let entry = |name: &Address| {
         let (declared, known) = (record.member(name).map(|one| one.role), known.get(&name.key()).copied());
         let is_member = declared.is_some() || known.is_some_and(|known| known.joined.is_some());
@@ -140,7 +174,7 @@ impl Membership {
         names: &[Address],
         remembered: &[Subscriber],
     ) -> Self {
-        let own = entries(&list, is_group, names, remembered);
+        let own = entries(&list, is_group, names, &by_key(remembered));
         let declared = own.iter().filter_map(|one| one.declared).max();
         // As `policy::recipients` chooses among several addresses.
         let member = own
@@ -184,8 +218,8 @@ impl Lists {
             .filter(Membership::is_visible))
     }
 
-    /// The same for all lists of the account's tenant, and others that declare it. Sorted by address.
-    pub async fn memberships(&self, account: &MailboxRecord) -> Result<Vec<Membership>, ListFailure> {
+    /// All lists of the account's tenant, and others that declare it. Sorted by address.
+    pub(crate) fn lists_of(&self, account: &MailboxRecord) -> Vec<Arc<ListRecord>> {
         let directory = self.groups.directory();
         let (names, mut all) = (directory.names(&account.address), directory.lists());
         all.retain(|list| {
@@ -193,9 +227,33 @@ impl Lists {
                 || names.iter().any(|name| list.member(name).is_some())
         });
         all.sort_by_cached_key(|list| list.address.key());
-        let reads: Vec<_> = all.into_iter().map(|list| self.membership(list, account)).collect();
-        let found: Vec<Option<Membership>> =
-            stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+        all
+    }
+
+    /// The number of held posts in the lists that an account can moderate on the pages, by [`Address::key`].
+    pub async fn held_counts(&self, account: &MailboxRecord) -> Result<HashMap<String, usize>, ListFailure> {
+        let (directory, mut all) = (self.groups.directory(), self.lists_of(account));
+        all.retain(|list| {
+            directory.share_namespace(account.address.domain(), list.address.domain())
+                && self.is_moderator(list, &account.address)
+        });
+        let reads: Vec<_> = all.iter().map(|list| self.held_count(list)).collect();
+        stream::iter(reads).buffered(CONCURRENCY).try_collect().await
+    }
+
+    async fn held_count(&self, record: &ListRecord) -> Result<(String, usize), ListFailure> {
+        let posts = self.posts(record).await?;
+        Ok((
+            record.address.key(),
+            posts.iter().filter(|post| matches!(post.state, PostState::Held(_))).count(),
+        ))
+    }
+
+    /// [`Lists::membership`] for all lists of the account's tenant, and others that declare it. Sorted by address.
+    pub async fn memberships(&self, account: &MailboxRecord) -> Result<Vec<Membership>, ListFailure> {
+        let reads: Vec<_> =
+            self.lists_of(account).into_iter().map(|list| self.membership(list, account)).collect();
+        let found: Vec<Option<Membership>> = stream::iter(reads).buffered(CONCURRENCY).try_collect().await?;
         Ok(found.into_iter().flatten().collect())
     }
 
@@ -208,7 +266,7 @@ impl Lists {
     /// Subscribes a user who [may join](Membership::may_join), or asks the moderators. Returns whether they are a
     /// member now. The login stands for the confirmation by mail.
     pub async fn join(&self, record: &ListRecord, who: &Address) -> Result<bool, ListFailure> {
-        self.check_not_banned(record, who)?;
+        self.check_not_banned(record, who).await?;
         let id = groups::random_queue_id();
         if record.subscription == Subscription::Approve {
             if !self.has_moderator(record).await? {
@@ -226,23 +284,51 @@ impl Lists {
                 self.change(record, id, &known.address, SubscriberChange::Join { listed: true }).await?;
             }
         }
-        self.answer_asker(record, who, true, id).await?;
+        self.subscribe(record, who, id, attribution(Origin::AccountPage, None)).await?;
         Ok(true)
     }
 
     /// What an address is to a list whose owner wants to add it. Fails if it is banned.
     pub async fn candidate(&self, record: &ListRecord, who: &Address) -> Result<Candidate, ListFailure> {
-        self.check_not_banned(record, who)?;
+        self.check_not_banned(record, who).await?;
+        let remembered = self.after_renames(self.subscribers(record).await?);
+        Ok(self.classify(record, who, &by_key(&remembered)))
+    }
+
+    /// What each of these addresses is to the list, in their order.
+    pub async fn candidates(
+        &self,
+        record: &ListRecord,
+        addresses: &[Address],
+    ) -> Result<Vec<Candidate>, ListFailure> {
+        let banned = self.banned(record, addresses).await?;
+        let remembered = self.after_renames(self.subscribers(record).await?);
+        let known = by_key(&remembered);
+        let of =
+            |who| if banned.contains(&who) { Candidate::Banned } else { self.classify(record, who, &known) };
+        Ok(addresses.iter().map(of).collect())
+    }
+
+    fn classify(
+        &self,
+        record: &ListRecord,
+        who: &Address,
+        known: &HashMap<String, &Subscriber>,
+    ) -> Candidate {
         let directory = self.groups.directory();
         // First, so that the result says nothing about another tenant's accounts.
         if directory.is_hosted_for(who, &record.address)
             && !directory.share_namespace(who.domain(), record.address.domain())
         {
-            return Ok(Candidate::OtherTenant);
+            return Candidate::OtherTenant;
         }
-        let (names, remembered) = self.known_as(record, who).await?;
-        let own = entries(record, directory.is_group(record.id), &names, &self.after_renames(remembered));
-        Ok(match directory.resolve_from(who, Some(&record.address)) {
+        let own = entries(
+            record,
+            directory.is_group(record.id),
+            &directory.names_from(who, &record.address),
+            known,
+        );
+        match directory.resolve_from(who, Some(&record.address)) {
             _ if own.iter().any(|one| !one.has_left) => Candidate::Member,
             _ if !own.is_empty() => Candidate::Unsubscribed,
             Resolution::NotLocal => Candidate::Outside,
@@ -251,7 +337,33 @@ impl Lists {
             Resolution::Mailbox(_) | Resolution::NoSuchUser => directory
                 .owner(who)
                 .map_or(Candidate::Unknown, |owner| Candidate::Colleague(owner.address.clone())),
-        })
+        }
+    }
+
+    /// Adds members that the caller has [checked](Lists::candidates). One that fails does not stop the others.
+    pub async fn add_members(
+        &self,
+        record: &ListRecord,
+        owner: &MailboxRecord,
+        members: &[NewMember],
+    ) -> Result<(), ListFailure> {
+        let id = groups::random_queue_id();
+        let steps: Vec<_> =
+            members.iter().map(|one| self.admit(record, id, &one.address, one.added_by(owner))).collect();
+        let results: Vec<_> = stream::iter(steps).buffer_unordered(CONCURRENCY).collect().await;
+        results.into_iter().collect()
+    }
+
+    /// Admits or refuses a subscription request. For moderators and owners.
+    pub async fn answer_request(
+        &self,
+        record: &ListRecord,
+        moderator: &MailboxRecord,
+        who: &Address,
+        admits: bool,
+    ) -> Result<(), ListFailure> {
+        let origin = attribution(Origin::Moderator, Some(moderator));
+        self.answer(record, who, admits, groups::random_queue_id(), origin).await
     }
 
     /// Deletes a held post without notifying its author. For moderators and owners.

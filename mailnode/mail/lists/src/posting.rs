@@ -6,7 +6,7 @@ use quorumail_access::{
     groups::{self, CommandFailure},
     mailbox::SHARED_NAMESPACE,
 };
-use quorumail_authentication::{from::authors, suspect};
+use quorumail_authentication::suspect;
 use quorumail_events::{Action, Generated, Handled};
 use quorumail_message::{Address, headers, list};
 use quorumail_screening::assessment::without_assessment;
@@ -17,7 +17,7 @@ use quorumail_text::Footers;
 
 use crate::{
     Author, Incoming, LOOP, ListFailure, Lists,
-    author::from_address,
+    author::{self, from_address, written_authors},
     derive, entry_id, failed, held, link,
     metrics::PostOutcome,
     policy::{self, Judgement, SenderRule, Standing},
@@ -94,7 +94,7 @@ impl Lists {
         {
             return Err(refused(550, "5.7.1", "automatic replies are not accepted by mailing lists"));
         }
-        self.check_authors(record, incoming)?;
+        self.check_authors(record, incoming).await?;
         let standing = match incoming.author.address.as_ref().filter(|_| incoming.author.is_shown) {
             // The other list has decided, and nobody would learn of a refusal.
             _ if incoming.author.has_passed => Standing::Member(ListRole::Owner),
@@ -111,23 +111,24 @@ impl Lists {
         };
         // RFC 3463 3.8: mailing list expansion prohibited.
         let prohibited = |text: String| Err(refused(550, "5.7.2", text));
-        let judgement = match self.judge_standing(record, &incoming.author, standing, incoming.body.len()) {
-            // The list would sign it.
-            Judgement::Relay if suspect::is_marked(&incoming.body) => {
-                Judgement::Hold(suspect::explanation(&incoming.body).to_owned())
-            }
-            Judgement::Relay if !incoming.author.has_passed => {
-                mistake(record, &incoming.body).map_or(Judgement::Relay, Judgement::Hold)
-            }
-            Judgement::Hold(why)
-                if standing == Standing::Stranger
-                    && record.posting == Posting::Members
-                    && self.groups.directory().lets_organisation_post(record.id) =>
-            {
-                Judgement::Hold(format!("{why} or proven to be in the organisation"))
-            }
-            judgement => judgement,
-        };
+        let judgement =
+            match self.judge_standing(record, &incoming.author, standing, incoming.body.len()).await? {
+                // The list would sign it.
+                Judgement::Relay if suspect::is_marked(&incoming.body) => {
+                    Judgement::Hold(suspect::explanation(&incoming.body).to_owned())
+                }
+                Judgement::Relay if !incoming.author.has_passed => {
+                    mistake(record, &incoming.body).map_or(Judgement::Relay, Judgement::Hold)
+                }
+                Judgement::Hold(why)
+                    if standing == Standing::Stranger
+                        && record.posting == Posting::Members
+                        && self.groups.directory().lets_organisation_post(record.id) =>
+                {
+                    Judgement::Hold(format!("{why} or proven to be in the organisation"))
+                }
+                judgement => judgement,
+            };
         match judgement {
             Judgement::Relay => Ok(Judgement::Relay),
             Judgement::Refuse => prohibited(format!("only owners may post to list {}", record.address)),
@@ -140,55 +141,39 @@ impl Lists {
         }
     }
 
-    /// Applies `posting`, unless the author is an allowed address, and the size limit.
-    pub(crate) fn judge_standing(
+    /// Applies `posting`, unless the author is an allowed address, and the size limit. An owner's permission only
+    /// saves the approval of each post.
+    pub(crate) async fn judge_standing(
         &self,
         record: &ListRecord,
         author: &Author,
         standing: Standing,
         size: usize,
-    ) -> Judgement {
-        let directory = self.groups.directory();
-        let is_named = |who: &Address| {
-            let mut names = directory.names_from(who, &record.address);
-            names.push(who.clone());
-            policy::is_named(&directory, record, &names)
+    ) -> Result<Judgement, ListFailure> {
+        let judgement = policy::judge(record, standing, size);
+        let Some(who) = author.address.as_ref().filter(|_| author.is_shown && judgement != Judgement::Relay)
+        else {
+            return Ok(judgement);
         };
-        match policy::judge(record, standing, size) {
-            Judgement::Hold(_) | Judgement::Refuse
-                if author.is_shown && author.address.as_ref().is_some_and(is_named) =>
-            {
-                policy::judge_size(record, size)
-            }
-            judgement => judgement,
-        }
+        let is_allowed = policy::is_named(&self.groups.directory(), record, &self.sender_names(record, who))
+            || (judgement != Judgement::Refuse && self.is_allowed_by_owner(record, who).await?);
+        Ok(if is_allowed { policy::judge_size(record, size) } else { judgement })
     }
 
-    /// Whether the rule applies to this address, or to another address of its mailbox.
-    fn has_rule(&self, record: &ListRecord, who: &Address, rule: SenderRule) -> bool {
-        let directory = self.groups.directory();
-        let mut names = directory.names_from(who, &record.address);
-        names.push(who.clone());
+    /// Whether the resource has the rule for this address, or for another address of its mailbox.
+    pub(crate) fn has_rule(&self, record: &ListRecord, who: &Address, rule: SenderRule) -> bool {
+        let (directory, names) = (self.groups.directory(), self.sender_names(record, who));
         names.iter().any(|name| policy::sender_rule(&directory, record, name) == Some(rule))
     }
 
-    /// Refuses a banned address, whether or not the mail is proven to be from it.
-    pub(crate) fn check_not_banned(&self, record: &ListRecord, who: &Address) -> Result<(), ListFailure> {
-        let mut names = who.bases().chain([who.clone()]);
-        if names.any(|name| self.has_rule(record, &name, SenderRule::Banned)) {
-            return Err(refused(550, "5.7.1", format!("the address is banned from list {}", record.address)));
-        }
-        Ok(())
-    }
-
     /// Refuses a post with a banned address in From, unless an outer list has decided on it.
-    fn check_authors(&self, record: &ListRecord, incoming: &Incoming<'_>) -> Result<(), ListFailure> {
+    async fn check_authors(&self, record: &ListRecord, incoming: &Incoming<'_>) -> Result<(), ListFailure> {
         if incoming.author.has_passed {
             return Ok(());
         }
-        let written = authors(&incoming.body).unwrap_or_default();
-        let written = written.iter().filter_map(|author| Address::parse_foreign(author).ok());
-        written.chain(incoming.author.address.clone()).try_for_each(|who| self.check_not_banned(record, &who))
+        let mut all = written_authors(&incoming.body);
+        all.extend(incoming.author.address.clone());
+        self.check_none_banned(record, &all).await
     }
 
     /// Refuses posts to a list that would distribute them to nobody.
@@ -314,7 +299,8 @@ impl Lists {
         // A suspect post is distributed only with a moderator's approval, and members may then forward it. The list has
         // judged its score for all of them.
         let body = list::rewrite(&without_assessment(&suspect::unmarked(&incoming.body)), &rewriting);
-        (with_footer(body, &self.groups.directory().list_settings(record.id).footer), shown)
+        let body = with_footer(body, &self.groups.directory().list_settings(record.id).footer);
+        (author::with_organizer_mark(incoming, body), shown)
     }
 
     /// Where mail programs find the archive of a list: none where it has none, or others do not know this host. Without `;AUTH=*` they would

@@ -1,7 +1,12 @@
 //! Reads and writes of a list's subscribers and posts in its home partition.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use quorumail_access::groups::{self, CommandFailure, Groups};
+use quorumail_access::{
+    data::MailboxData,
+    groups::{self, CommandFailure, Groups},
+};
 use quorumail_message::Address;
 use quorumail_store::{CommandId, ListPost, ListRecord, Op, Query, QueueId, Refusal, Reply, Subscriber};
 
@@ -23,6 +28,11 @@ impl Lists {
             done = self.groups.propose(group, groups::random_command(), op, body, TIMEOUT).await;
         }
         done.map(|_| ())
+    }
+
+    /// The records of the list, which are those of its archive.
+    pub(crate) fn record_space(&self, record: &ListRecord) -> MailboxData {
+        MailboxData::in_group(Arc::clone(&self.groups), Groups::group(record.partition), record.id.archive())
     }
 
     async fn ask(&self, record: &ListRecord, query: &Query) -> Result<Reply, ListFailure> {

@@ -8,7 +8,9 @@ use quorumail_message::{Address, list};
 use quorumail_store::{CommandId, ListRecord, Op, QueueId, SubscriberChange, Subscription};
 
 use crate::{
-    Incoming, ListFailure, Lists, derive, entry_id, failed, policy, refused, requests,
+    Incoming, ListFailure, Lists, derive,
+    entries::{MailingListEntry, Origin, attribution},
+    entry_id, failed, policy, refused, requests,
     token::{self, Asked},
 };
 
@@ -34,7 +36,7 @@ impl Lists {
     ) -> Result<(), ListFailure> {
         let Some(who) = incoming.author.address.as_ref() else { return Ok(()) };
         if asked == Asked::Join {
-            self.check_not_banned(record, who)?;
+            self.check_not_banned(record, who).await?;
         }
         let is_known = incoming.author.is_ours && incoming.author.is_shown;
         // Others learn it when they confirm: whoever writes in somebody's name must not be told here whether that is a member.
@@ -123,7 +125,7 @@ impl Lists {
             ));
         };
         if asked == Asked::Join {
-            self.check_not_banned(record, who)?;
+            self.check_not_banned(record, who).await?;
         }
         if asked == Asked::Join && !self.may_join(record, who) {
             return Err(refused(
@@ -147,23 +149,41 @@ impl Lists {
         who: &Address,
         id: QueueId,
     ) -> Result<(), ListFailure> {
-        let done = match asked {
-            Asked::Join => {
-                let names = self.groups.directory().names_from(who, &record.address);
-                if let Some(name) = policy::listed(record, &names) {
-                    self.change(record, id, name, SubscriberChange::Join { listed: true }).await?;
-                    // Perhaps they asked by another of their addresses.
-                    self.change(record, id, who, SubscriberChange::Refuse).await?;
-                } else {
-                    self.change(record, id, who, SubscriberChange::Join { listed: false }).await?;
-                }
-                "is now subscribed to"
-            }
+        match asked {
+            Asked::Join => self.subscribe(record, who, id, attribution(Origin::Mail, None)).await,
             Asked::Leave => {
                 self.take_out(record, who, id).await?;
-                "has been unsubscribed from"
+                self.notify_member(record, who, id, "has been unsubscribed from").await
             }
-        };
+        }
+    }
+
+    /// Makes somebody a member who has asked for it, and notifies them.
+    pub(crate) async fn subscribe(
+        &self,
+        record: &ListRecord,
+        who: &Address,
+        id: QueueId,
+        origin: MailingListEntry,
+    ) -> Result<(), ListFailure> {
+        let names = self.groups.directory().names_from(who, &record.address);
+        if let Some(name) = policy::listed(record, &names) {
+            self.change(record, id, name, SubscriberChange::Join { listed: true }).await?;
+            // Perhaps they asked by another of their addresses.
+            self.change(record, id, who, SubscriberChange::Refuse).await?;
+        } else {
+            self.admit(record, id, who, origin).await?;
+        }
+        self.notify_member(record, who, id, "is now subscribed to").await
+    }
+
+    async fn notify_member(
+        &self,
+        record: &ListRecord,
+        who: &Address,
+        id: QueueId,
+        done: &str,
+    ) -> Result<(), ListFailure> {
         let text = format!("{who} {done} the mailing list {}.\r\n", record.address);
         let notice = entry_id(record, "welcome", id, &who.key());
         let subject = format!("Your subscription to {}", record.address);
@@ -204,7 +224,7 @@ impl Lists {
         Ok(true)
     }
 
-    /// What a moderator says to somebody who asked to become a member.
+    /// What an administrator says to somebody who asked to become a member.
     pub async fn answer_asker(
         &self,
         record: &ListRecord,
@@ -212,9 +232,21 @@ impl Lists {
         approve: bool,
         id: QueueId,
     ) -> Result<(), ListFailure> {
+        self.answer(record, who, approve, id, attribution(Origin::Administrator, None)).await
+    }
+
+    /// Admits or refuses a subscription request. `origin` says who does.
+    pub(crate) async fn answer(
+        &self,
+        record: &ListRecord,
+        who: &Address,
+        approve: bool,
+        id: QueueId,
+        origin: MailingListEntry,
+    ) -> Result<(), ListFailure> {
         if approve {
-            self.check_not_banned(record, who)?;
-            return self.carry_out(record, Asked::Join, who, id).await;
+            self.check_not_banned(record, who).await?;
+            return self.subscribe(record, who, id, origin).await;
         }
         self.change(record, id, who, SubscriberChange::Refuse).await
     }
@@ -229,7 +261,15 @@ impl Lists {
     ) -> Result<(), ListFailure> {
         let command = CommandId(derive("change", id, &format!("{} {} {change:?}", record.id, who.key())));
         let op = Op::ChangeSubscriber { list: record.id, address: who.clone(), change };
-        self.once(record, command, op, Bytes::new()).await.map_err(failed)
+        let origin = match change {
+            SubscriberChange::Leave { .. } => self.origin_of(record, who).await?,
+            _ => None,
+        };
+        self.once(record, command, op, Bytes::new()).await.map_err(failed)?;
+        if let Some(origin) = origin {
+            self.delete_unused(record, who, &origin).await;
+        }
+        Ok(())
     }
 
     pub(crate) async fn notify_of_join_request(
@@ -249,7 +289,7 @@ impl Lists {
             record.address
         );
         let id = entry_id(record, "asker", id, &who.key());
-        let subject = format!("Subscription request for {}", record.address);
+        let subject = format!("{who}: Subscription request for {}", record.address);
         self.send_notice(record, id, &moderators, &subject, &text, Some(&answer)).await
     }
 

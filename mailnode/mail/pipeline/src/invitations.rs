@@ -19,7 +19,10 @@ use quorumail_calendars::{
 };
 use quorumail_compose::{Message, Part};
 use quorumail_consensus::GroupId;
-use quorumail_lists::{author::logged_in, token};
+use quorumail_lists::{
+    author::{logged_in, proven_organizer},
+    token,
+};
 use quorumail_message::Address;
 use quorumail_polling::poll_pause;
 use quorumail_quarantine::review::is_held_by_rule;
@@ -76,6 +79,9 @@ fn proves_login(groups: &Groups, mailbox: &MailboxRecord, message: &[u8]) -> boo
 
 /// The author of a scheduling message in a mailbox, if the cluster authenticated them when it accepted the message.
 pub fn proven_author(groups: &Groups, mailbox: &MailboxRecord, message: &[u8]) -> Option<String> {
+    if let Some(organizer) = proven_organizer(message) {
+        return Some(organizer.key());
+    }
     // Imported mail keeps the fields that its sender wrote, below the Received field of the other server.
     let is_assessed = marks::own_values(message, assessment::FIELD).next().is_some();
     let is_proven = (is_assessed && Assessment::of_message(message).author_authenticated)
@@ -98,12 +104,15 @@ pub(crate) async fn receive(
         let authors = from::authors(message).unwrap_or_default();
         let [author] = &authors[..] else { return Ok(()) };
         let list = posted_to(groups, delivery);
-        let is_proven = Assessment::of_message(message).author_authenticated
+        let organizer =
+            list.as_ref().and_then(|_| proven_organizer(message)).map(|organizer| organizer.key());
+        let is_proven = organizer.is_some()
+            || Assessment::of_message(message).author_authenticated
             || (list.is_some() && proves_login(groups, mailbox, message));
         if !is_proven {
             return Ok(());
         }
-        incoming::receive_through(&account, author, list, message.clone()).await
+        incoming::receive_through(&account, organizer.as_ref().unwrap_or(author), list, message.clone()).await
     };
     match result {
         Err(Error::Unavailable) => return Err(CommandFailure::Unavailable(Error::Unavailable.to_string())),

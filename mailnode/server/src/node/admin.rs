@@ -16,6 +16,7 @@ use quorumail_admin::{
     inspect::InspectService,
     keep::KeepService,
     list_digests::ListDigestService,
+    list_entries::ListEntryService,
     mailbox_data::MailboxDataService,
     mailbox_policies::MailboxPolicyService,
     migration::{MigrationService, UserSettingsService},
@@ -133,6 +134,7 @@ fn router(
         .add_service(KeepService::server(groups()))
         .add_service(RemovalService::server(groups()))
         .add_service(ListDigestService::server(Arc::clone(&services.lists)))
+        .add_service(ListEntryService::server(Arc::clone(&services.lists)))
         .add_service(ProblemService::server(shared.config.node(), groups(), Arc::clone(&shared.internal_tls)))
         .add_service(GrowthService::server(groups()))
         .add_service(SearchIndexService::server(groups().store.clone()))

@@ -11,6 +11,7 @@ pub use crate::reset::protection::require_unprotected;
 use crate::{
     Desk, DeskError,
     audit::{self, Entry},
+    list_additions::{self, ListAdditions},
     reset,
 };
 
@@ -140,6 +141,8 @@ pub struct Secured {
     pub failures: Vec<String>,
     /// The access that is left; `None` if it cannot be read.
     pub remaining: Option<AccountAccess>,
+    /// What the account has added to mailing lists, which stays in force; `None` if it cannot be read.
+    pub list_additions: Option<ListAdditions>,
 }
 
 /// Resets the password, switches off the ways out that the user has set, and holds the outgoing mail. The caller has
@@ -168,5 +171,7 @@ pub async fn secure(
         let detail = format!("{state}Messages held: {held}. Switched off: {settings}");
         audit::log_or_defer(desk, Entry::new(actor, "mailbox.secure", address).detail(detail)).await;
     }
-    Ok(Secured { issued, stopped, held, failures, remaining: lookup(admin, desk, address).await.ok() })
+    let remaining = lookup(admin, desk, address).await.ok();
+    let list_additions = list_additions::lookup(admin, desk, address).await.ok();
+    Ok(Secured { issued, stopped, held, failures, remaining, list_additions })
 }

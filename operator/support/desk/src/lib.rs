@@ -24,6 +24,7 @@ pub mod incidents;
 pub mod kubernetes;
 pub mod labelled_staff;
 pub mod link;
+pub mod list_additions;
 pub mod mailbox;
 pub mod manifest;
 pub mod outbox;

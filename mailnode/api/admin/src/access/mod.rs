@@ -57,11 +57,12 @@ impl AccountAccess for AccessService {
         &self,
         request: Request<SecureAccountRequest>,
     ) -> Result<Response<SecureAccountResponse>, Status> {
-        let (groups, passwords) = (Arc::clone(self.lists.groups()), Arc::clone(&self.passwords));
+        let (lists, passwords) = (Arc::clone(&self.lists), Arc::clone(&self.passwords));
+        let groups = self.lists.groups();
         groups.directory_is_current().await.map_err(unreadable)?;
-        let account = mailbox::record(&groups, &request.get_ref().address).await?;
+        let account = mailbox::record(groups, &request.get_ref().address).await?;
         // In a task, so that a caller that disconnects does not leave the account half secured.
-        let task = tokio::spawn(async move { secure::secure(&groups, &passwords, &account).await });
+        let task = tokio::spawn(async move { secure::secure(&lists, &passwords, &account).await });
         task.await.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))
     }
 }

@@ -13,12 +13,13 @@ use quorumail_access::{
     scripts::Scripts,
 };
 use quorumail_calendars::Audience;
+use quorumail_lists::Lists;
 use quorumail_proto::admin::SecureAccountResponse;
 use quorumail_store::{
     AclChange, HoldCause, MailboxRecord, Op, Rights, mailbox_data::AUTO_REPLY_ENABLED_KEY,
 };
 
-use crate::{TIMEOUT, queue};
+use crate::{TIMEOUT, lists::not_done, queue};
 
 /// The time within which a reset ends the sessions on all nodes.
 const SESSION_END_DELAY: Duration = Duration::from_secs(2);
@@ -30,14 +31,14 @@ type StepResult = Result<Vec<String>, Box<dyn Error + Send + Sync>>;
 
 /// Runs all steps at once, and again when the last session has ended, since that could still undo them.
 pub(super) async fn secure(
-    groups: &Arc<Groups>,
+    lists: &Lists,
     passwords: &Passwords,
     account: &MailboxRecord,
 ) -> SecureAccountResponse {
     let mut report = SecureAccountResponse::default();
-    tokio::join!(run_steps(groups, account, &mut report), tokio::time::sleep(SESSION_END_DELAY));
+    tokio::join!(run_steps(lists, account, &mut report), tokio::time::sleep(SESSION_END_DELAY));
     report.failures.clear();
-    run_steps(groups, account, &mut report).await;
+    run_steps(lists, account, &mut report).await;
     report.stopped.sort();
     report.stopped.dedup();
     let (stopped, failures) = (report.stopped.len(), report.failures.len());
@@ -50,19 +51,22 @@ pub(super) async fn secure(
 }
 
 /// A step that fails does not stop the others.
-async fn run_steps(groups: &Arc<Groups>, account: &MailboxRecord, report: &mut SecureAccountResponse) {
+async fn run_steps(lists: &Lists, account: &MailboxRecord, report: &mut SecureAccountResponse) {
+    let groups = lists.groups();
     let data = MailboxData::new(Arc::clone(groups), account);
-    let (forwarding, script, reply, acl) = tokio::join!(
+    let (forwarding, script, reply, acl, requests) = tokio::join!(
         remove_forwarding(groups, account),
         deactivate_script(&data),
         disable_auto_reply(&data, account),
         revoke_acl(groups, account),
+        void_member_requests(lists, account),
     );
     for (step, result) in [
         ("remove the forwarding", forwarding),
         ("deactivate the filter script", script),
         ("turn off the out-of-office reply", reply),
         ("end the sharing of folders", acl),
+        ("cancel the requests for list members", requests),
     ] {
         match result {
             Ok(stopped) => report.stopped.extend(stopped),
@@ -129,6 +133,13 @@ async fn revoke_acl(groups: &Groups, account: &MailboxRecord) -> StepResult {
         None => directory.mailbox(id).map(|user| format!("Sharing of folders with {}", user.address)),
     });
     Ok(stopped.collect())
+}
+
+/// An approver who decides later would take them for the user's.
+async fn void_member_requests(lists: &Lists, account: &MailboxRecord) -> StepResult {
+    let voided =
+        lists.void_requests(account).await.map_err(|failure| not_done(failure).message().to_owned())?;
+    Ok(voided.iter().map(|entry| format!("Request to add {} to {}", entry.address, entry.list)).collect())
 }
 
 fn notice(account: &MailboxRecord, report: &SecureAccountResponse) -> String {

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use axum::{
     Form,
     body::{Body, Bytes},
-    extract::{FromRequest, FromRequestParts, Request},
-    http::{HeaderMap, StatusCode, request::Parts},
+    extract::{FromRequest, FromRequestParts, Multipart, Request},
+    http::{HeaderMap, HeaderValue, StatusCode, header::CONTENT_TYPE, request::Parts},
     response::{IntoResponse, Response},
 };
+use encoding_rs::{UTF_8, WINDOWS_1252};
 use quorumail_access::{data::MailboxData, mailbox::Mailbox};
+use quorumail_message::percent;
 use quorumail_pages::form::field;
 use quorumail_session::User;
 use serde::de::DeserializeOwned;
@@ -54,6 +56,7 @@ impl FromRequestParts<Arc<Portal>> for Visit {
 }
 
 /// A form that a signed-in user posted, with the session's token in its field `csrf`. `T` need not have that field.
+/// The value of a file field is the text of its file.
 pub(crate) struct Submitted<T>(pub(crate) Visit, pub(crate) T);
 
 impl<T: DeserializeOwned> FromRequest<Arc<Portal>> for Submitted<T> {
@@ -65,12 +68,25 @@ impl<T: DeserializeOwned> FromRequest<Arc<Portal>> for Submitted<T> {
             StatusCode::PAYLOAD_TOO_LARGE => {
                 refuse(status, "The form is too large. Go back and shorten the text.")
             }
+            StatusCode::UNSUPPORTED_MEDIA_TYPE => {
+                refuse(status, "The file is not text. Save it as CSV, and try again.")
+            }
             _ => refuse(status, "The form could not be read. Go back, reload the page and try again."),
         };
         let (mut parts, body) = request.into_parts();
         let visit = Visit::from_request_parts(&mut parts, portal).await?;
-        let bytes = Bytes::from_request(Request::from_parts(parts.clone(), body), portal).await;
-        let bytes = bytes.map_err(|rejection| unreadable(rejection.status()))?;
+        let request = Request::from_parts(parts.clone(), body);
+        let bytes = if parts
+            .headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|value| value.as_bytes().starts_with(b"multipart/"))
+        {
+            parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+            url_encoded(request).await
+        } else {
+            Bytes::from_request(request, portal).await.map_err(|rejection| rejection.status())
+        };
+        let bytes = bytes.map_err(unreadable)?;
         if !field(&bytes, "csrf").is_some_and(|token| visit.user.check_csrf(&token)) {
             let text = "The form has expired. Nothing was changed. Go back, reload the page and try again.";
             return Err(refuse(StatusCode::FORBIDDEN, text));
@@ -79,4 +95,21 @@ impl<T: DeserializeOwned> FromRequest<Arc<Portal>> for Submitted<T> {
         let Form(form) = form.map_err(|rejection| unreadable(rejection.status()))?;
         Ok(Self(visit, form))
     }
+}
+
+/// The fields of a multipart form (RFC 7578), as those of a form without files.
+async fn url_encoded(request: Request) -> Result<Bytes, StatusCode> {
+    let mut parts = Multipart::from_request(request, &()).await.map_err(|rejection| rejection.status())?;
+    let mut pairs = Vec::new();
+    while let Some(part) = parts.next_field().await.map_err(|error| error.status())? {
+        let name = percent::encode(part.name().unwrap_or_default());
+        let content = part.bytes().await.map_err(|error| error.status())?;
+        // As spreadsheets save it. A byte order mark overrides the guess.
+        let (text, ..) = if str::from_utf8(&content).is_ok() { UTF_8 } else { WINDOWS_1252 }.decode(&content);
+        if text.contains('\0') {
+            return Err(StatusCode::UNSUPPORTED_MEDIA_TYPE);
+        }
+        pairs.push(format!("{name}={}", percent::encode(&text)));
+    }
+    Ok(pairs.join("&").into())
 }

@@ -30,13 +30,14 @@ struct Card {
 pub(super) async fn show(visit: Visit) -> PageResult {
     let (portal, account) = (&visit.portal, &visit.user.account);
     let (mailbox, data) = (visit.mailbox().await?, visit.data());
-    let (root, reply, settings, filters, held, desk) = tokio::join!(
+    let (root, reply, settings, filters, held, desk, posts) = tokio::join!(
         mailbox.quota_root(""),
         auto_reply::get(&data, account),
         mail_settings::get(&portal.groups, account.id),
         filters::summary(&visit),
         portal.quarantine.count(account),
         support::desk(&portal.groups, account),
+        super::lists::held_counts(&visit),
     );
     let settings = settings.ok();
     let senders =
@@ -49,6 +50,10 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let has_second_factor = security.is_some_and(|security| security.totp.is_some());
     let second_factor = format!("Two-step verification is {}", if has_second_factor { "on" } else { "off" });
     let fixed = |text: &str| Some(text.to_owned());
+    let lists = match posts.values().sum::<usize>() {
+        0 => fixed("Your memberships, and the lists that you run"),
+        posts => Some(format!("Held posts: {posts}")),
+    };
     let mut cards = vec![
         ("/account/security", "Security", Some(second_factor)),
         ("/account/password", "Password", fixed("Choose a new one")),
@@ -58,7 +63,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
         (filters::PATH, "Filters", filters.ok()),
         (super::senders::PATH, "Allow and deny lists", senders),
         (super::quarantine::PATH, "Quarantine", held),
-        (super::lists::PATH, "Lists and groups", fixed("Your memberships, and the lists that you run")),
+        (super::lists::PATH, "Lists and groups", lists),
         (super::deleted::PATH, "Deleted mail", fixed("Bring back what you deleted")),
         (super::sharing::PATH, "Sharing", fixed("Share folders with colleagues")),
     ];

@@ -169,7 +169,17 @@ async fn members(lists: &Lists, list: &ListRecord) -> Result<Vec<AccessEntry>, M
     let moderators = list.members.iter().filter(|member| member.role != ListRole::Member);
     all.extend(moderators.map(|member| member.address.clone()));
     let directory = lists.groups().directory();
-    Ok(all.iter().map(|to| recipient(&directory, &list.address, to, Way::List, "List member")).collect())
+    let origins = lists.origins(list, &subscribers).await.map_err(|_| MailboxError::Unavailable)?;
+    let entries = all.iter().map(|to| {
+        let origin = origins.get(&to.key()).filter(|_| list.member(to).is_none());
+        let detail = origin
+            .map_or_else(|| "List member".to_owned(), |one| format!("List member. {}", one.origin_text()));
+        AccessEntry {
+            set_by_user: origin.is_some(),
+            ..recipient(&directory, &list.address, to, Way::List, &detail)
+        }
+    });
+    Ok(entries.collect())
 }
 
 /// The mailboxes whose `permissions.sendAs` covers the address, an alias or a subaddress of it.

@@ -29,6 +29,7 @@ pub(super) async fn restore(
 ) -> Result<(), RestoreError> {
     // Subscribers would receive mail from a locked list.
     for list in lists.iter().filter(|_| !request.locked) {
+        super::list_entries::restore(client, (directory, store), None, list, tally).await?;
         restore_members(client, (directory, store), list, tally).await?;
         super::list_digests::restore(client, (directory, store), None, list, &Cut::default(), tally).await?;
     }

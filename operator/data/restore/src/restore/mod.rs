@@ -24,6 +24,7 @@ mod desk;
 pub mod files;
 mod incoming;
 mod list_digests;
+mod list_entries;
 mod lists;
 mod locate;
 mod lost_bodies;

@@ -1,6 +1,6 @@
 //! The mailing lists and their members.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use askama::Template;
 use axum::{Form, extract::Path};
@@ -10,9 +10,13 @@ use quorumail_crds::{
     extension::Extended,
     mailinglist::{PostingPolicy, Subscription},
 };
-use quorumail_desk::{Desk, audit};
+use quorumail_desk::{
+    Desk, audit,
+    list_additions::{self, Addition},
+};
 use quorumail_proto::admin::{
-    ActOnListRequest, ListMemberState, ListState, act_on_list_request::Action, list_member::Role,
+    ActOnListRequest, ListMemberState, ListState, MailingListEntry, act_on_list_request::Action,
+    list_member::Role,
 };
 
 use super::{
@@ -44,6 +48,8 @@ struct Detail {
     subscription: &'static str,
     allowed_senders: String,
     banned_senders: String,
+    /// Those that owners have allowed or banned.
+    senders: Vec<Addition>,
     search: String,
     members: Vec<Member>,
     pager: Pager,
@@ -64,6 +70,8 @@ struct Member {
     badge: Badge,
     /// Those whom a group's resource declares are removed there.
     is_removable: bool,
+    /// `None` for a member whom only the resource declares.
+    origin: Option<Addition>,
 }
 
 pub(super) async fn list(staff: Staff) -> PageResult {
@@ -89,10 +97,18 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
         Subscription::Open => "Anyone, by mail",
         Subscription::Confirm => "Anyone, by mail and after confirming",
         Subscription::Approve => "Anyone whom a moderator approves",
-        Subscription::Closed => "Only those whom an administrator adds",
+        Subscription::Closed => "Only those whom an administrator or an owner adds",
     };
     let is_group = list.is_group();
-    let members: Vec<Member> = shown.into_iter().map(|member| Member::new(member, is_group)).collect();
+    let is_served = !states.is_empty();
+    let entries =
+        if is_served { read(staff.desk.admin.list_entries(&list.spec.address)).await? } else { Vec::new() };
+    let (senders, origins): (Vec<_>, Vec<_>) =
+        entries.into_iter().partition(|entry| entry.kind().is_sender());
+    let origins: HashMap<String, MailingListEntry> =
+        origins.into_iter().map(|entry| (entry.address.clone(), entry)).collect();
+    let members: Vec<Member> =
+        shown.into_iter().map(|member| Member::new(member, is_group, &origins)).collect();
     render(Detail {
         is_group,
         has_actions: page.is_agent() && members.iter().any(|member| member.is_removable),
@@ -101,6 +117,7 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
         subscription,
         allowed_senders: list.spec_extension.allowed_senders.join(", "),
         banned_senders: list.spec_extension.banned_senders.join(", "),
+        senders: senders.into_iter().map(Addition::from).collect(),
         search,
         members,
         pager,
@@ -135,6 +152,52 @@ pub(super) async fn act(staff: Staff, Path(address): Path<String>, Form(fields):
     let request = ActOnListRequest { list, action: action.into(), subjects: members };
     let changed = staff.desk.admin.act_on_list(request).await?;
     Ok(staff.page.redirect(&path, format!("{} {done}.", counted(changed as usize, "member"))))
+}
+
+pub(super) async fn remove_senders(
+    staff: Staff,
+    Path(address): Path<String>,
+    Form(fields): Form<Fields>,
+) -> PageResult {
+    let list = covered(&staff.desk, &address).await?;
+    let entries = read(staff.desk.admin.list_entries(&list)).await?;
+    let senders = entries.into_iter().filter(|entry| entry.kind().is_sender()).map(Addition::from).collect();
+    let path = format!("/lists/{}", staff.page.encode(&list));
+    undo(staff, senders, &fields, path, "senders").await
+}
+
+/// Removes the selected ones of `additions`, after a confirmation. The form goes to `action` below the page `path`.
+pub(super) async fn undo(
+    staff: Staff,
+    mut additions: Vec<Addition>,
+    fields: &Fields,
+    path: String,
+    action: &str,
+) -> PageResult {
+    let ids = selected_ids(fields)?;
+    additions.retain(|addition| ids.contains(&addition.id()));
+    if additions.is_empty() {
+        return Ok(staff.page.redirect(&path, "They were removed already.".to_owned()));
+    }
+    if !is_confirmed(fields) {
+        let confirm = Confirm {
+            title: format!("Undo {}?", counted(additions.len(), "addition")),
+            text: "Members get no more posts, and senders are treated like any other. Nobody is notified."
+                .to_owned(),
+            items: additions
+                .iter()
+                .map(|one| format!("{} {} of {}", one.role(), one.address, one.list))
+                .collect(),
+            button: "Undo",
+            action: format!("{path}/{action}"),
+            cancel: path,
+            retype: None,
+        };
+        return confirm.ask(staff.page, fields);
+    }
+    let removed =
+        list_additions::undo(&staff.desk.admin, Some(&staff.desk), &staff.address, &additions).await?;
+    Ok(staff.page.redirect(&path, format!("{} undone.", counted(removed as usize, "addition"))))
 }
 
 /// The states of those lists that are within the desk's scope, in one call.
@@ -190,7 +253,7 @@ impl Row {
 }
 
 impl Member {
-    fn new(member: &ListMemberState, is_group: bool) -> Self {
+    fn new(member: &ListMemberState, is_group: bool, origins: &HashMap<String, MailingListEntry>) -> Self {
         let role = match member.role() {
             Role::Owner => "Owner",
             Role::Moderator => "Moderator",
@@ -201,9 +264,11 @@ impl Member {
             ListMemberState { left: true, .. } => Badge("muted", "Unsubscribed"),
             ListMemberState { suspended: true, .. } => Badge("bad", "Suspended: mail bounces"),
             ListMemberState { bounces: 1.., .. } => Badge("warn", "Mail has bounced"),
-            ListMemberState { joined: true, .. } => Badge("ok", "Subscribed by mail"),
             _ => Badge::ACTIVE,
         };
-        Self { address: member.address.clone(), role, badge, is_removable: !is_group || member.joined }
+        let origin =
+            || Addition::from(origins.get(&member.address.to_lowercase()).cloned().unwrap_or_default());
+        let (is_removable, origin) = (!is_group || member.joined, member.joined.then(origin));
+        Self { address: member.address.clone(), role, badge, is_removable, origin }
     }
 }

@@ -11,6 +11,7 @@ use quorumail_desk::{
     access::{self, AccountAccess},
     diagnose::{self, Finding},
     git,
+    list_additions::{self, ListAdditions},
     platform::DeskResources,
     units,
 };
@@ -45,6 +46,8 @@ struct Detail {
     managed_by_git: bool,
     /// `None` if it cannot be read.
     account_access: Option<AccountAccess>,
+    /// `None` if they cannot be read.
+    list_additions: Option<ListAdditions>,
     /// What applies to it; `None` if that cannot be read.
     policies: Option<Vec<Finding>>,
 }
@@ -97,13 +100,15 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
         list.spec.members.iter().any(|one| one.address == spec.address || spec.aliases.contains(&one.address))
     });
     let shown = [mailbox];
-    let (usage, account_access, policies) = tokio::join!(
+    let (usage, account_access, list_additions, policies) = tokio::join!(
         usage(desk, &shown),
         extra(access::lookup(&desk.admin, Some(desk), &spec.address)),
+        extra(list_additions::lookup(&desk.admin, Some(desk), &spec.address)),
         extra(diagnose::policies(&desk.admin, &spec.address, Some(staff.address.as_str()))),
     );
     render(Detail {
         policies,
+        list_additions,
         account_access: account_access.filter(|access| desk.covers(&access.address)),
         row: Row::new(&page, &resources, mailbox, &usage),
         problem: unready(mailbox).map(|(_, message)| message.to_owned()),

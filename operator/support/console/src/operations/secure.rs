@@ -1,14 +1,18 @@
-//! Securing a stolen account in one step.
+//! Securing a stolen account in one step, and undoing what it has added to mailing lists.
 
 use askama::Template;
 use axum::{Form, extract::Path};
 use quorumail_desk::{
     DeskError,
     access::{self, Secured},
+    list_additions,
     reset::Case,
 };
 
-use super::confirm::{Confirm, Fields, is_confirmed};
+use super::{
+    confirm::{Confirm, Fields, is_confirmed},
+    lists, mailboxes, read,
+};
 use crate::{Page, PageError, PageResult, Staff, render, reset::stamp};
 
 /// Shows the one-time password only to an Admin. An Agent must verify the user first, in a reset.
@@ -57,6 +61,17 @@ pub(super) async fn secure(
     render(SecuredPage { page: staff.page.titled(title), case, secured, account_url })
 }
 
+pub(super) async fn undo_additions(
+    staff: Staff,
+    Path(address): Path<String>,
+    Form(fields): Form<Fields>,
+) -> PageResult {
+    let (desk, address) = (&staff.desk, mailboxes::covered(&staff.desk, &address).await?);
+    let additions = read(list_additions::lookup(&desk.admin, Some(desk), &address)).await?;
+    let path = format!("/mailboxes/{}", staff.page.encode(&address));
+    lists::undo(staff, additions.entries, &fields, path, "list-additions").await
+}
+
 fn confirmation(page: &Page, address: &str) -> Confirm {
     let path = format!("/mailboxes/{}", page.encode(address));
     let effects = [
@@ -64,6 +79,7 @@ fn confirmation(page: &Page, address: &str) -> Confirm {
         "The user's forwarding, folder sharing and out-of-office reply are switched off.",
         "The user's filters stop running, but are kept.",
         "Mail that is waiting to be sent is held.",
+        "Members and senders that the user added to mailing lists stay, and are listed for you to check.",
     ];
     Confirm {
         title: format!("Secure {address}?"),

@@ -88,7 +88,7 @@ async fn step(desk: &Desk, mut stored: Stored, progress: Progress, now: Timestam
 /// Creates or patches the resource, or adds the member. Repeating it does no harm.
 async fn write(desk: &Desk, request: &Approval) -> Result<(), DeskError> {
     if let Some(member) = request.list_member() {
-        return list_members::add(desk, request.address(), member).await;
+        return list_members::add(desk, request, member).await;
     }
     let resources = desk.platform.desk_resources().await?;
     let (address, change) = (request.address(), &request.proposal.change);

@@ -4,11 +4,17 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt as _;
+use quorumail_client::admin::AdminError;
 use quorumail_core::accounts::change::ChangeProposal;
-use quorumail_proto::admin::{
-    ActOnListRequest, RememberedAddress, RestoreListMembersRequest, act_on_list_request::Action as ListAction,
+use quorumail_proto::{
+    admin::{
+        ActOnListRequest, AddApprovedMemberRequest, RememberedAddress, RestoreListMembersRequest,
+        act_on_list_request::Action as ListAction,
+    },
+    message,
 };
 use quorumail_types::support::{MEMBER_REQUESTS, MemberRequest, PENDING_MEMBERS};
+use tonic::Code;
 
 use super::{
     Action, Approval, Event, Origin, ProposedChange,
@@ -63,13 +69,33 @@ async fn file(desk: &Desk, key: String, request: MemberRequest) -> Result<(), De
 }
 
 /// Adds an approved member, and fails unless the list then has it.
-pub(super) async fn add(desk: &Desk, list: &str, member: &str) -> Result<(), DeskError> {
+pub(super) async fn add(desk: &Desk, approval: &Approval, member: &str) -> Result<(), DeskError> {
+    let list = approval.address();
     if !desk.covers(list) {
         return Err(DeskError::NotFound(format!("the desk no longer serves {list}")));
     }
     if is_member(desk, list, member).await? {
         return Ok(());
     }
+    let request = message!(AddApprovedMemberRequest {
+        list: list.to_owned(),
+        member: member.to_owned(),
+        requester: approval.requester().to_owned(),
+        approver: approval.last(Action::Approved).map(|event| event.actor.clone()).unwrap_or_default(),
+    });
+    match desk.admin.add_approved_member(request).await {
+        Err(AdminError::Refused { code: Code::Unimplemented, .. }) => {
+            add_without_origin(desk, list, member).await
+        }
+        Err(AdminError::Refused { code: Code::FailedPrecondition, message, .. }) => {
+            Err(DeskError::Invalid(message))
+        }
+        result => Ok(result?),
+    }
+}
+
+/// During an update from 0.5.0.
+async fn add_without_origin(desk: &Desk, list: &str, member: &str) -> Result<(), DeskError> {
     // The last call skips an address that the list has a record of: one that has asked to join, or was once declared.
     for action in [ListAction::Approve, ListAction::Resume] {
         let (list, subjects) = (list.to_owned(), vec![member.to_owned()]);

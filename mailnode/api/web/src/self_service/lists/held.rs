@@ -1,20 +1,24 @@
 //! What waits for a moderator: held posts and subscription requests.
 
+use std::collections::HashSet;
+
 use askama::Template;
 use axum::extract::Path;
-use quorumail_access::groups::{self, CommandFailure};
+use quorumail_access::groups::CommandFailure;
 use quorumail_lists::Decision;
 use quorumail_message::Address;
 use quorumail_store::{ListPost, ListRecord, ListRole, PostState, QueueId, Refusal};
 use quorumail_text::Preview;
 
-use super::{PATH, lists, open, path_of, require};
+use super::{PATH, audit, lists, open, path_of, require};
 use crate::portal::{Layout, PageError, PageResult, Visit, format, render};
 
 /// Subscription requests that a page shows. The next ones follow as these are decided.
 const MAX_REQUESTS: usize = 100;
 /// Characters of an author or a subject.
 const MAX_CHARS: usize = 320;
+/// As in the form.
+const MAX_REASON_CHARS: usize = 1000;
 
 pub(super) struct Waiting {
     /// Oldest first.
@@ -40,6 +44,8 @@ struct Page {
     here: String,
     post: HeldPost,
     preview: Preview,
+    /// The author, if the user may allow or ban senders.
+    sender: Option<Address>,
 }
 
 impl Waiting {
@@ -86,42 +92,78 @@ pub(crate) async fn held_post(visit: Visit, Path((list, post)): Path<(String, St
     Ok(render(&Page {
         layout: visit.layout("Held post", PATH),
         here: path_of(&own.list),
+        sender: post.author.parse().ok().filter(|_| own.role == ListRole::Owner),
         post: HeldPost::of(&post).ok_or_else(gone)?,
         preview: Preview::of(&body, body.len() as u64),
     }))
 }
 
-/// Decides on the post with the id `subject`, or on the subscription request of that address.
+/// Admits or refuses the subscription request of the address `subject`.
+pub(super) async fn answer(
+    visit: &Visit,
+    list: &ListRecord,
+    admits: bool,
+    subject: &str,
+) -> Result<String, PageError> {
+    let who = subject.parse::<Address>().map_err(|_| gone())?;
+    if !lists(visit).roster(list).await?.asking.contains(&who) {
+        return Err(gone());
+    }
+    audit(visit, list, if admits { "list.admit" } else { "list.refuse" }, vec![who.key()]).await?;
+    lists(visit).answer_request(list, &visit.user.account, &who, admits).await?;
+    Ok(if admits { format!("{who} is a member now.") } else { "The request is refused.".to_owned() })
+}
+
+/// Decides on the posts with these ids, oldest first. Those that no longer wait are skipped.
 pub(super) async fn decide(
     visit: &Visit,
     list: &ListRecord,
-    action: &str,
-    subject: &str,
+    decision: &str,
+    ids: &[&str],
+    reason: &str,
 ) -> Result<String, PageError> {
-    if let "admit" | "refuse" = action {
-        let who = subject.parse::<Address>().map_err(|_| gone())?;
-        if !lists(visit).roster(list).await?.asking.contains(&who) {
-            return Err(gone());
-        }
-        let admits = action == "admit";
-        lists(visit).answer_asker(list, &who, admits, groups::random_queue_id()).await?;
-        return Ok(if admits {
-            format!("{who} is a member now.")
-        } else {
-            "The request is refused.".to_owned()
-        });
-    }
-    let id = subject.parse::<QueueId>().map_err(|_| gone())?;
-    let (result, notice) = match action {
+    let (decision, action, of_one, of_several) = match decision {
+        _ if ids.is_empty() => return Err(PageError::invalid("Nothing was selected.")),
         "approve" => {
-            (lists(visit).decide(list, id, Decision::Approve).await, "The post goes to the members.")
+            (Some(Decision::Approve), "list.approve", "The post goes to the members.", "Posts approved")
         }
-        "reject" => (lists(visit).decide(list, id, Decision::Refuse).await, "The post is rejected."),
-        _ => (lists(visit).discard(list, id).await, "The post is discarded."),
+        "reject" => (Some(Decision::Refuse), "list.reject", "The post is rejected.", "Posts rejected"),
+        "discard" => (None, "list.discard", "The post is discarded.", "Posts discarded"),
+        _ => return Err(PageError::invalid("Nothing was selected.")),
     };
-    match result {
-        Ok(()) => Ok(notice.to_owned()),
-        Err(CommandFailure::Refused(Refusal::NotFound(_))) => Err(gone()),
-        Err(failure) => Err(failure.into()),
+    if reason.chars().filter(|c| *c != '\r').count() > MAX_REASON_CHARS {
+        return Err(PageError::invalid(format!("A reason can have at most {MAX_REASON_CHARS} characters.")));
+    }
+    let ids: HashSet<QueueId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
+    let mut posts = lists(visit).posts(list).await?;
+    posts.retain(|post| matches!(post.state, PostState::Held(_)) && ids.contains(&post.id));
+    posts.sort_by_key(|post| post.arrived);
+    if posts.is_empty() {
+        return Err(gone());
+    }
+    audit(
+        visit,
+        list,
+        action,
+        posts.iter().map(|post| format!("post {} from {}", post.id, post.author)).collect(),
+    )
+    .await?;
+    let mut decided = 0;
+    for post in &posts {
+        let result = match decision {
+            Some(decision) => lists(visit).decide_with_reason(list, post.id, decision, reason).await,
+            None => lists(visit).discard(list, post.id).await,
+        };
+        match result {
+            Ok(()) => decided += 1,
+            Err(CommandFailure::Refused(Refusal::NotFound(_))) => {}
+            Err(failure) => return Err(failure.into()),
+        }
+    }
+    match (decided, ids.len() - decided) {
+        (0, _) => Err(gone()),
+        (1, 0) => Ok(of_one.to_owned()),
+        (_, 0) => Ok(format!("{of_several}: {decided}.")),
+        (_, skipped) => Ok(format!("{of_several}: {decided}. No longer held: {skipped}.")),
     }
 }

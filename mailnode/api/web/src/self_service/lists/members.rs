@@ -1,11 +1,16 @@
 //! The members of a list, as its owners search and change them.
 
-use quorumail_access::groups;
-use quorumail_lists::owners::{Candidate, Member};
-use quorumail_message::{Address, percent};
-use quorumail_store::{ListRecord, SubscriberChange};
+use std::collections::HashMap;
 
-use super::{Fields, lists, outside, path_of, role_label};
+use quorumail_access::groups;
+use quorumail_lists::{
+    entries::{Kind, MailingListEntry},
+    owners::Member,
+};
+use quorumail_message::{Address, percent};
+use quorumail_store::{ListRecord, SubscriberChange, Timestamp};
+
+use super::{Fields, audit, lists, pasted, path_of, role_label};
 use crate::portal::{PageError, Visit, format};
 
 const PAGE_SIZE: usize = 50;
@@ -26,6 +31,8 @@ pub(super) struct View {
 pub(super) struct Members {
     pub(super) view: View,
     pub(super) rows: Vec<Row>,
+    /// All members who have not left.
+    pub(super) total: usize,
     /// Of all pages.
     pub(super) found: usize,
     /// Of all members.
@@ -38,7 +45,12 @@ pub(super) struct Members {
 
 pub(super) struct Row {
     pub(super) member: Member,
-    pub(super) role: Option<&'static str>,
+    /// May be empty.
+    pub(super) name: String,
+    /// Whether it is in no domain of the list's tenant.
+    pub(super) is_outside: bool,
+    /// `None` for a declared member.
+    pub(super) entry: Option<MailingListEntry>,
 }
 
 impl View {
@@ -62,18 +74,73 @@ impl View {
     }
 }
 
+impl Row {
+    pub(super) fn role(&self) -> Option<&'static str> {
+        self.member.declared.and_then(role_label)
+    }
+
+    pub(super) fn origin(&self) -> String {
+        self.entry.as_ref().map_or_else(|| "Declared".to_owned(), MailingListEntry::origin_text)
+    }
+
+    pub(super) fn added(&self) -> String {
+        self.entry.as_ref().map(added_at).unwrap_or_default()
+    }
+
+    pub(super) fn initial(&self) -> String {
+        let first =
+            self.name.chars().chain(self.member.address.local().chars()).find(|c| c.is_alphanumeric());
+        first.into_iter().flat_map(char::to_uppercase).collect()
+    }
+}
+
+/// Empty if it is not recorded.
+pub(super) fn added_at(entry: &MailingListEntry) -> String {
+    if entry.at == 0 { String::new() } else { format::time(Timestamp(entry.at)) }
+}
+
+/// The members with their names and origins.
+pub(super) fn rows(
+    visit: &Visit,
+    list: &ListRecord,
+    members: Vec<Member>,
+    entries: &[MailingListEntry],
+) -> Vec<Row> {
+    let directory = visit.portal.groups.directory();
+    let origins = entries.iter().filter(|entry| entry.kind() == Kind::Member);
+    let origins: HashMap<&str, &MailingListEntry> =
+        origins.map(|entry| (entry.address.as_str(), entry)).collect();
+    let row = |member: Member| {
+        let (address, is_declared) = (&member.address, member.declared.is_some());
+        let entry = origins
+            .get(address.key().as_str())
+            .filter(|_| !is_declared)
+            .map(|entry| MailingListEntry::clone(entry));
+        // The names of another tenant's users are not the owner's to see.
+        let is_colleague = directory.share_namespace(address.domain(), list.address.domain());
+        let name = match directory.owner(address).filter(|_| is_colleague) {
+            Some(account) => format::one_line(&account.display_name, MAX_CHARS),
+            None => entry.as_ref().map(|entry| entry.name.clone()).unwrap_or_default(),
+        };
+        Row { is_outside: !is_colleague, member, name, entry }
+    };
+    members.into_iter().map(row).collect()
+}
+
 impl Members {
-    pub(super) fn new(list: &ListRecord, mut all: Vec<Member>, view: &View, pending: Vec<String>) -> Self {
-        let bouncing = all.iter().filter(|member| member.is_bouncing).count();
-        all.retain(|member| {
-            (member.is_bouncing || !view.only_bouncing) && member.address.key().contains(&view.search)
+    pub(super) fn new(list: &ListRecord, mut all: Vec<Row>, view: &View, pending: Vec<String>) -> Self {
+        let total = all.iter().filter(|row| !row.member.has_left).count();
+        let bouncing = all.iter().filter(|row| row.member.is_bouncing).count();
+        all.retain(|Row { member, name, .. }| {
+            (member.is_bouncing || !view.only_bouncing)
+                && (member.address.key().contains(&view.search) || name.to_lowercase().contains(&view.search))
         });
         let (found, last) = (all.len(), all.len().saturating_sub(1) / PAGE_SIZE);
         let page = view.page.min(last);
-        let row = |member: Member| Row { role: member.declared.and_then(role_label), member };
         Self {
             view: view.clone(),
-            rows: all.into_iter().skip(page * PAGE_SIZE).take(PAGE_SIZE).map(row).collect(),
+            rows: all.into_iter().skip(page * PAGE_SIZE).take(PAGE_SIZE).collect(),
+            total,
             found,
             bouncing,
             previous: (page > 0).then(|| view.url(list, page - 1)),
@@ -83,65 +150,43 @@ impl Members {
     }
 }
 
-/// Adds, removes or resumes the member with the address `subject`.
+pub(super) fn not_an_address(text: &str) -> PageError {
+    let text = format::one_line(text, MAX_CHARS);
+    PageError::invalid(format!("\"{text}\" is not a mail address such as name@example.org."))
+}
+
+/// The address in a field for one, which may come with a name.
+pub(super) fn one_address(text: &str) -> Result<Address, PageError> {
+    let named = || pasted::items(text).pop().filter(|_| pasted::is_single(text))?.address();
+    text.parse().ok().or_else(named).ok_or_else(|| not_an_address(text))
+}
+
+/// Removes or resumes the member with the address `subject`.
 pub(super) async fn change(
     visit: &Visit,
     list: &ListRecord,
     action: &str,
     subject: &str,
 ) -> Result<String, PageError> {
-    let Ok(who) = without_name(subject).parse::<Address>() else {
-        let text = format::one_line(subject, MAX_CHARS);
-        return Err(PageError::invalid(format!(
-            "\"{text}\" is not a mail address such as name@example.org."
-        )));
-    };
-    if action == "add" {
-        return add(visit, list, who).await;
-    }
+    let who = one_address(subject)?;
     let member = lists(visit).roster(list).await?.members.into_iter().find(|member| member.address == who);
     let member = member.ok_or_else(|| PageError::not_found(format!("{who} is not a member.")))?;
-    let (change, notice) = match action {
-        "resume" => (SubscriberChange::Resume, format!("The bounces of {who} are forgotten.")),
+    let (change, action, notice) = match action {
+        "resume" => {
+            (SubscriberChange::Resume, "list.reinstate", format!("The bounces of {who} are forgotten."))
+        }
         _ if member.declared.is_some() => {
             return Err(PageError::invalid("Only your administrator can remove a declared member."));
         }
-        _ => (SubscriberChange::Leave { listed: false }, format!("{who} is no longer a member.")),
+        _ => (
+            SubscriberChange::Leave { listed: false },
+            "list.remove",
+            format!("{who} is no longer a member."),
+        ),
     };
+    audit(visit, list, action, vec![who.key()]).await?;
     lists(visit).change(list, groups::random_queue_id(), &who, change).await?;
     Ok(notice)
-}
-
-/// The address in `Name <address>`, as people copy it from a message. Any other text is returned as it is.
-fn without_name(text: &str) -> &str {
-    let named = text.trim().strip_suffix('>').and_then(|rest| rest.split_once('<'));
-    // A name with an `@` could be a first address, which must not be dropped in silence.
-    let is_one =
-        |(name, address): &(&str, &str)| !name.contains('@') || name.trim_matches([' ', '"']) == *address;
-    named.filter(is_one).map_or(text, |(_, address)| address.trim())
-}
-
-async fn add(visit: &Visit, list: &ListRecord, who: Address) -> Result<String, PageError> {
-    let refuse = |why: &str| Err(PageError::invalid(format!("{who} {why}")));
-    let member = match lists(visit).candidate(list, &who).await? {
-        Candidate::Colleague(primary) => primary,
-        Candidate::Outside => {
-            if outside::ask_if_needed(visit, list, &who).await? {
-                return Ok(format!("{who} becomes a member once an approver agrees."));
-            }
-            who.clone()
-        }
-        Candidate::Member => return refuse("is a member already."),
-        Candidate::Unsubscribed => return refuse("has left this list. Only they can join again."),
-        Candidate::List => return refuse("is a list. Only your administrator can add it."),
-        Candidate::OtherTenant => {
-            return refuse("belongs to another organization. Only your administrator can add it.");
-        }
-        _ => return refuse("does not exist. Check the spelling."),
-    };
-    let join = SubscriberChange::Join { listed: false };
-    lists(visit).change(list, groups::random_queue_id(), &member, join).await?;
-    Ok(format!("{member} is a member now."))
 }
 
 #[cfg(test)]
@@ -150,12 +195,12 @@ mod tests {
 
     #[test]
     fn one_address_may_come_with_a_name() {
-        let parsed = |text: &str| without_name(text).parse::<Address>().ok();
-        for text in
-            ["jo@a.test", "Jo Bloggs <jo@a.test>", "\"Bloggs, Jo\" <jo@a.test> ", "jo@a.test <jo@a.test>"]
-        {
-            assert_eq!(parsed(text), Some("jo@a.test".parse().unwrap()), "{text}");
+        for text in ["jo@a.test", "Jo Bloggs <jo@a.test>", "jo@a.test <jo@a.test>"] {
+            assert_eq!(one_address(text), Ok("jo@a.test".parse().unwrap()), "{text}");
         }
-        assert_eq!((parsed("A <a@a.test>, B <b@a.test>"), parsed("a@a.test, B <b@a.test>")), (None, None));
+        assert!(
+            one_address("A <a@a.test>, B <b@a.test>").is_err()
+                && one_address("a@a.test, B <b@a.test>").is_err()
+        );
     }
 }

@@ -43,7 +43,7 @@ use super::{
     MAILBOXES_AT_ONCE, MAX_PROBLEMS, Opened, RestoreError, RestoreProgress, RestoreRequest, Restored, Tally,
     cluster,
     cut::Cut,
-    deleted, incoming, joined, list_digests, lists,
+    deleted, incoming, joined, list_digests, list_entries, lists,
     lost_bodies::Repairs,
     missing::{self, Missing},
     quarantine, queue, reports,
@@ -276,6 +276,8 @@ impl Salvage<'_, '_> {
         reports::restore(admin, store, groups, tally).await?;
         let Some(history) = &self.history else { return Ok(()) };
         for list in &lists {
+            list_entries::restore(admin, (&store.directory(), store), Some(&history.before), list, tally)
+                .await?;
             members::salvage(admin, history, list, self.remainder, tally).await?;
             list_digests::restore(
                 admin,
