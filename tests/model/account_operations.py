@@ -193,16 +193,20 @@ def password(team: Team, random: Random) -> None:
     check_locked_out(team, old._replace(node=team.service.node(random)), random)
 
 
+def secure_account(team: Team, account: Account, random: Random, *options: str) -> None:
+    with ending_sessions(team, account, random):
+        team.command("mailbox", "secure", team.address(account), *options)
+        team.service.synchronize()
+    account.script, account.acl, account.calendar_readers = None, set(), set()
+    team.model.confirm()
+
+
 def secure(team: Team, random: Random) -> None:
     """Undoes what a thief has set up, and keeps what the resource grants."""
     account, thief = random.choice(team.accounts[:-1]), team.outside_address()
     set_script(team, account, random, Forward(thief, thief, keeps_copy=True))
     set_acl(team, account, team.accounts[-1], random, "INBOX", granted=True)
-    with ending_sessions(team, account, random):
-        team.command("mailbox", "secure", team.address(account))
-        team.service.synchronize()
-    account.script, account.acl, account.calendar_readers = None, set(), set()
-    team.model.confirm()
+    secure_account(team, account, random)
     check_locked_out(team, team.login(account, random), random)
     send_to(team, account, random)
     set_password(team, account)

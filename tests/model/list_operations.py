@@ -12,7 +12,7 @@ import checks
 import protocols
 from audit import read_imap
 from console import manifest
-from protocols import Denied, persist, wait_while
+from protocols import Denied, persist, require_status, wait_while
 from reference import Account, MailingList, reached
 from team import Team
 
@@ -30,7 +30,10 @@ def declare(team: Team, lists: dict[str, MailingList], change: str) -> None:
         members = [team.address(team.model.accounts[holder]) for holder in one.members]
         members += [address(team, inner) for inner in one.lists]
         spec = {"address": address(team, name), "type": one.type, "posting": "Anyone"}
-        return manifest("MailingList", name, spec | {"members": [{"address": member} for member in members]})
+        entries = [{"address": member} for member in members]
+        if one.has_owner:
+            entries[0]["role"] = "Owner"
+        return manifest("MailingList", name, spec | {"members": entries})
 
     team.resources = [resource(name, one) for name, one in lists.items()]
     team.apply(change)
@@ -137,3 +140,38 @@ def group(team: Team, random: Random) -> None:
 
 def mailing_list(team: Team, random: Random) -> None:
     post_to_nested(team, random, random.choice([("List", "List"), ("List", "Group"), ("Group", "List")]))
+
+
+def as_owner(team: Team, random: Random, owner: Account, name: str, fields: dict[str, str], done: str) -> None:
+    """Sends a form of a list's page. `done` is the refusal of a repetition whose first attempt took effect."""
+
+    def send() -> None:
+        with team.step("owner", f"{name}: {fields}"), protocols.browser(team.login(owner, random)) as page:
+            require_status(page.get("/account/password").status, 200)
+            response = page.post(f"/account/lists/{address(team, name)}", fields, follow=False)
+            if not (done and done in response.visible):
+                require_status(503 if response.status == 409 else response.status, 303)
+
+    persist("an owner's change", send)
+
+
+def stolen_owner(team: Team, random: Random) -> None:
+    """A thief adds a reader and bans a sender. Securing the owner's account undoes both."""
+    owner, name = random.choice(team.accounts), team.unique("board")
+    readers = [one for one in team.accounts if one is not owner and not overlaps(team, [owner.id, one.id])][:1]
+    board = MailingList(random.choice(["List", "Group"]), [owner.id], [], has_owner=True)
+
+    def send_banned() -> None:
+        node = team.service.node(random)
+        with team.sending(f"banned post to {name}", STRANGER, []) as token, protocols.smtp(node["smtp"]) as smtp:
+            protocols.transmit(smtp, token, STRANGER, [address(team, name)])
+
+    with declared(team, {name: board}):
+        for reader in readers:
+            as_owner(team, random, owner, name, {"add": team.address(reader)}, "is a member already")
+        post(team, random, {name: board._replace(members=[owner.id, *(one.id for one in readers)])}, name)
+        as_owner(team, random, owner, name, {"rule": "ban", "sender": STRANGER}, "")
+        checks.right(f"a banned sender's post to {name}", protocols.succeeds("a post", send_banned), False)
+        accounts.secure_account(team, owner, random, "--undo-lists-since", "1h")
+        accounts.set_password(team, owner)
+        post(team, random, {name: board}, name)

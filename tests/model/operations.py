@@ -60,6 +60,7 @@ OPERATIONS = {
     "legacy": Operation(accounts.legacy, traffic=tuple(EDITS)),
     "group": Operation(lists.group, revokes=True, holds=True),
     "list": Operation(lists.mailing_list, revokes=True, holds=True),
+    "stolen-owner": Operation(lists.stolen_owner, revokes=True, holds=True),
     "sieve": Operation(accounts.sieve),
     "access": Operation(accounts.access),
     "password": Operation(accounts.password, revokes=True),

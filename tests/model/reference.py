@@ -43,11 +43,12 @@ class Share(NamedTuple):
 
 
 class MailingList(NamedTuple):
-    """`members` are ids of accounts, and `lists` the names of other lists."""
+    """`members` are ids of accounts, and `lists` the names of other lists. An owner is the first member."""
 
     type: str
     members: list[str]
     lists: list[str]
+    has_owner: bool = False
 
 
 def reached(lists: dict[str, MailingList], name: str) -> set[str]:
