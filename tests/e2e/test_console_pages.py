@@ -178,6 +178,8 @@ def test_tables_sort_across_their_pages_and_a_nearly_full_mailbox_is_found(conso
     page = console.viewer.get("/mailboxes/?state=full&sort=-storage")
     assert '<meter class="warn"' in page.text and page.field("sort") == "-storage"
     assert "example.org" not in console.tenant.get("/mailboxes/?sort=-storage").visible
+    for order, first in [("-members", NEWS), ("members", BOARD)]:
+        assert re.search(r'href="/lists/[^"?]+">([^<]+)', console.viewer.get(f"/lists/?sort={order}").text)[1] == first
     for order, first in [("-mailboxes", "example.org"), ("mailboxes", "club.example")]:
         assert re.search(r'href="/domains/([^"?]+)', console.viewer.get(f"/domains/?sort={order}").text)[1] == first
 

@@ -25,13 +25,30 @@ use super::{
     confirm::{Confirm, Fields, is_confirmed, selected_ids},
     counted, entry, extra, parameter, read,
 };
-use crate::{Page, PageError, PageResult, Pager, Staff, render};
+use crate::{
+    Page, PageError, PageResult, Pager, Staff, render,
+    shell::table::{Column, Order},
+};
+
+/// Those from `FIRST_COUNT_COLUMN` on come from the mailnodes.
+const COLUMNS: [Column; 6] = [
+    Column::Text("Address"),
+    Column::Text("Type"),
+    Column::Text("State"),
+    Column::Text("Who may post"),
+    Column::Number("Members"),
+    Column::Number("Held"),
+];
+const FIRST_COUNT_COLUMN: usize = 4;
+const MEMBER_COLUMNS: [Column; 4] =
+    [Column::Text("Address"), Column::Text("Role"), Column::Text("State"), Column::Text("Origin")];
 
 #[derive(Template)]
 #[template(path = "operations/lists.html")]
 struct List {
     page: Page,
     search: String,
+    order: Order<6>,
     rows: Vec<Row>,
     pager: Pager,
 }
@@ -51,6 +68,7 @@ struct Detail {
     /// Those that owners have allowed or banned.
     senders: Vec<Addition>,
     search: String,
+    order: Order<4>,
     members: Vec<Member>,
     pager: Pager,
 }
@@ -78,11 +96,46 @@ pub(super) async fn list(staff: Staff) -> PageResult {
     let resources = staff.desk.platform.desk_resources().await?;
     let page = staff.page.titled("Mailing lists");
     let search = parameter(&page, "q").to_lowercase();
-    let found = resources.lists.iter().filter(|list| list.spec.address.contains(&search)).collect();
-    let (shown, pager): (Vec<&Arc<Extended<MailingList>>>, _) = Pager::slice(&page, found, PAGE_ROWS);
-    let addresses = shown.iter().map(|list| list.spec.address.clone()).collect();
-    let states = extra(states(&staff.desk, addresses, false)).await.unwrap_or_default();
-    render(List { page, search, rows: shown.iter().map(|list| Row::new(list, &states)).collect(), pager })
+    let found = resources.lists.iter().filter(|list| list.spec.address.contains(&search));
+    let mut rows: Vec<Row> = found.map(|list| Row::new(list, &[])).collect();
+    let order = Order::new(&page, COLUMNS);
+    let sorts_by_count = order.column() >= Some(FIRST_COUNT_COLUMN);
+    if sorts_by_count {
+        read(add_counts(&staff.desk, &mut rows)).await?;
+    }
+    order.sort(&mut rows, |row| {
+        let (members, held) = row.counts.map(|(members, held)| (u64::from(members), held as u64)).unzip();
+        let address = row.address.as_str();
+        [
+            address.into(),
+            row.list_type.into(),
+            row.badge.1.into(),
+            row.posting.into(),
+            members.into(),
+            held.into(),
+        ]
+    });
+    let (mut rows, pager) = Pager::slice(&page, rows, PAGE_ROWS);
+    if !sorts_by_count {
+        extra(add_counts(&staff.desk, &mut rows)).await;
+    }
+    render(List { page, search, order, rows, pager })
+}
+
+async fn add_counts(desk: &Desk, rows: &mut [Row]) -> Result<(), AdminError> {
+    // A state includes the list's held posts, so one call asks only for a page of lists.
+    for rows in rows.chunks_mut(PAGE_ROWS) {
+        let states = states(desk, rows.iter().map(|row| row.address.clone()).collect(), false).await?;
+        for row in rows {
+            row.counts = counts(&row.address, &states);
+        }
+    }
+    Ok(())
+}
+
+fn counts(address: &str, states: &[ListState]) -> Option<(u32, usize)> {
+    let state = states.iter().find(|state| state.address.eq_ignore_ascii_case(address))?;
+    Some((state.members, state.held.len() + state.asking.len()))
 }
 
 pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResult {
@@ -91,8 +144,7 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
     let page = staff.page.titled(list.spec.address.clone());
     let search = parameter(&page, "q").to_lowercase();
     let all = states.iter().flat_map(|state| &state.all);
-    let found = all.filter(|member| member.address.to_lowercase().contains(&search)).collect();
-    let (shown, pager) = Pager::slice(&page, found, PAGE_ROWS);
+    let found = all.filter(|member| member.address.to_lowercase().contains(&search));
     let subscription = match list.spec.subscription {
         Subscription::Open => "Anyone, by mail",
         Subscription::Confirm => "Anyone, by mail and after confirming",
@@ -107,8 +159,13 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
         entries.into_iter().partition(|entry| entry.kind().is_sender());
     let origins: HashMap<String, MailingListEntry> =
         origins.into_iter().map(|entry| (entry.address.clone(), entry)).collect();
-    let members: Vec<Member> =
-        shown.into_iter().map(|member| Member::new(member, is_group, &origins)).collect();
+    let mut members: Vec<Member> = found.map(|member| Member::new(member, is_group, &origins)).collect();
+    let order = Order::new(&page, MEMBER_COLUMNS);
+    order.sort(&mut members, |member| {
+        let added_at = member.origin.as_ref().and_then(|origin| origin.added_at);
+        [member.address.as_str().into(), member.role.into(), member.badge.1.into(), added_at.into()]
+    });
+    let (members, pager) = Pager::slice(&page, members, PAGE_ROWS);
     render(Detail {
         is_group,
         has_actions: page.is_agent() && members.iter().any(|member| member.is_removable),
@@ -119,6 +176,7 @@ pub(super) async fn show(staff: Staff, Path(address): Path<String>) -> PageResul
         banned_senders: list.spec_extension.banned_senders.join(", "),
         senders: senders.into_iter().map(Addition::from).collect(),
         search,
+        order,
         members,
         pager,
         page,
@@ -234,7 +292,6 @@ fn unready(list: &MailingList) -> Option<(Badge, &str)> {
 
 impl Row {
     fn new(list: &Extended<MailingList>, states: &[ListState]) -> Self {
-        let state = states.iter().find(|state| state.address.eq_ignore_ascii_case(&list.spec.address));
         Self {
             address: list.spec.address.clone(),
             list_type: if list.is_group() { "Group" } else { "List" },
@@ -247,7 +304,7 @@ impl Row {
                 PostingPolicy::Owners => "Owners",
                 _ => "Other",
             },
-            counts: state.map(|state| (state.members, state.held.len() + state.asking.len())),
+            counts: counts(&list.spec.address, states),
         }
     }
 }
