@@ -69,8 +69,8 @@ impl Dns {
 
     /// A TXT record, in strings of at most 255 octets.
     pub fn txt(&self, owner: &str, text: &str) -> &Self {
-        let parts = text.as_bytes().chunks(255).map(|part| String::from_utf8_lossy(part).into_owned());
-        self.add(owner, RData::TXT(TXT::new(parts.collect())))
+        let record = TXT::try_new(text.as_bytes().chunks(255)).expect("a test's TXT record is valid");
+        self.add(owner, RData::TXT(record))
     }
 
     /// An address.

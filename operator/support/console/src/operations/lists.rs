@@ -235,7 +235,7 @@ pub(super) async fn undo(
     let ids = selected_ids(fields)?;
     additions.retain(|addition| ids.contains(&addition.id()));
     if additions.is_empty() {
-        return Ok(staff.page.redirect(&path, "They were removed already.".to_owned()));
+        return Ok(staff.page.redirect(&path, "They were removed already."));
     }
     if !is_confirmed(fields) {
         let confirm = Confirm {
