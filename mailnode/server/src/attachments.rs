@@ -18,7 +18,6 @@ use std::{
 use quorumail_documents::Format;
 use quorumail_memory::Plan;
 use quorumail_message::mime;
-use quorumail_metrics::Exposition;
 use quorumail_store::{FileReader, FileText, MAX_FILE_TEXT};
 use quorumail_text::{Piece, read_pieces};
 
@@ -52,12 +51,9 @@ static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
 /// By [`Outcome`].
 static FILES: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
 
-pub(crate) fn sample(text: &mut Exposition) {
-    let mut family =
-        text.counter("search_files_total", "Attached files whose text was to be extracted, by result.");
-    for (result, count) in ["read", "unreadable", "over_limit"].into_iter().zip(&FILES) {
-        family.labelled("result", result, count.load(Relaxed));
-    }
+/// The number of files with each outcome, by its label.
+pub(crate) fn file_counts() -> impl Iterator<Item = (&'static str, u64)> {
+    ["read", "unreadable", "over_limit"].into_iter().zip(FILES.iter().map(|count| count.load(Relaxed)))
 }
 
 /// Reads files with children of the running program.

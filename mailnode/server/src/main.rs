@@ -55,7 +55,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     quorumail_logging::start("info,openraft=warn");
     // Fails only when it is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    quorumail_listener::tls::install_provider();
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is::<node::Restart>() => {

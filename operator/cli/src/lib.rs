@@ -339,7 +339,7 @@ const SETTLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 /// Runs what the arguments of this process ask for.
 pub fn main() -> ExitCode {
     // An error means that a provider is installed already, which is as good.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    quorumail_listener::tls::install_provider();
     // Most commands work within the old limit too.
     let _ = quorumail_os::raise_low_open_file_limit();
     let mut program = help::grouped(Cli::command());

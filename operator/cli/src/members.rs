@@ -363,7 +363,7 @@ mod tests {
     }
 
     async fn api_server(lists: BTreeMap<&'static str, Value>) -> Client {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        quorumail_listener::tls::install_provider();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let router = Router::new().fallback(list).with_state(lists);

@@ -1,7 +1,6 @@
 //! The operator: waits for the Lease, then reconciles until it is told to stop or loses the Lease.
 
 use std::{
-    collections::HashMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -42,9 +41,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
 async fn main() -> anyhow::Result<()> {
     let mut settings = Settings::parse();
     quorumail_logging::start("info");
-    if rustls::crypto::ring::default_provider().install_default().is_err() {
-        anyhow::bail!("a TLS provider is already installed");
-    }
+    quorumail_listener::tls::install_provider();
     let metrics = Metrics::new().context("failed to register metrics")?;
     let probes = Probes { ready: Arc::new(AtomicBool::new(false)), metrics: metrics.clone() };
     let listener = quorumail_listener::bind(settings.listen)
@@ -107,7 +104,7 @@ async fn main() -> anyhow::Result<()> {
         settings,
         stores,
         metrics,
-        failures: parking_lot::Mutex::new(HashMap::new()),
+        failures: Default::default(),
     });
     work(context, &mut election, elected, stop).await
 }

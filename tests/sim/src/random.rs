@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// A source of choices. Parts of the simulation have one each, so that one of them drawing more does not change
 /// what the others draw.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Random(StdRng);
 
 impl Random {

@@ -216,7 +216,7 @@ mod tests {
             let bytes = Message::default().subject(&text).finish(0, Part::text(&text));
             assert!(bytes.split(|byte| *byte == b'\n').all(|line| line.len() < MAX_LINE));
             let message = MessageParser::default().parse(&bytes).unwrap();
-            assert!(message.header_raw("Subject").unwrap().is_ascii());
+            assert!(message.headers().get("Subject").unwrap().raw_value().is_ascii());
             assert_eq!(message.subject(), Some(text.as_str()));
             assert_eq!(message.body_text(0).unwrap().trim_end(), text);
         }
@@ -237,6 +237,6 @@ mod tests {
         assert_eq!(inner, wrap(b"x"));
         let outer = wrap(&inner);
         let message = MessageParser::default().parse(&outer).unwrap();
-        assert_eq!((message.parts.len(), message.parts[1].contents()), (2, &inner[..]));
+        assert_eq!((message.root().parts().count(), &*message.part(1).unwrap().decoded()), (2, &inner[..]));
     }
 }

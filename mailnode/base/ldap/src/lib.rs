@@ -84,7 +84,7 @@ impl Server {
 
     fn settings(&self) -> Result<LdapConnSettings, String> {
         // Fails only if a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        quorumail_listener::tls::install_provider();
         let settings = LdapConnSettings::new().set_starttls(self.start_tls);
         let Some(ca) = &self.ca else { return Ok(settings) };
         let pinned: Vec<CertificateDer<'static>> =

@@ -13,8 +13,14 @@ use rustls::{
 };
 
 /// The algorithms of ring. No process-wide provider has to be installed.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but the alternative needs aws-lc")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Makes [`provider`] that of the process, for libraries that take no other. One that is installed already stays.
+pub fn install_provider() {
+    let _ = Arc::unwrap_or_clone(provider()).install_default();
 }
 
 /// Starts the configuration of a client for TLS 1.2 and 1.3 that has its own verifier, or a client certificate.

@@ -342,7 +342,7 @@ fn returned_headers(original: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use mail_parser::{MessageParser, MimeHeaders};
+    use mail_parser::MessageParser;
     use proptest::prelude::*;
 
     use super::*;
@@ -380,10 +380,14 @@ mod tests {
             report(&recipients, b"Subject: gr\xfc\xdfe\r\nMessage-ID: <m1@x>\r\n\r\nsecret body\r\n");
         let parsed = MessageParser::default().parse(&message[..]).unwrap();
         assert_eq!(parsed.content_type().unwrap().subtype(), Some("report"));
-        assert_eq!(parsed.header_raw("Auto-Submitted").unwrap().trim(), "auto-replied");
-        assert_eq!(parsed.header_raw("References").unwrap().trim(), "<m1@x>");
-        let parts: Vec<_> =
-            parsed.parts[1..].iter().map(|part| part.content_type().unwrap().subtype().unwrap()).collect();
+        assert_eq!(parsed.headers().get("Auto-Submitted").unwrap().raw_value().trim_ascii(), b"auto-replied");
+        assert_eq!(parsed.headers().get("References").unwrap().raw_value().trim_ascii(), b"<m1@x>");
+        let parts: Vec<_> = parsed
+            .root()
+            .parts()
+            .skip(1)
+            .map(|part| part.content_type().unwrap().subtype().unwrap())
+            .collect();
         assert_eq!(parts, ["plain", "delivery-status", "rfc822-headers"]);
 
         let text = String::from_utf8_lossy(&message).into_owned();
@@ -409,7 +413,7 @@ mod tests {
         let message = b"Delivered-To: alice@example.org\r\nSubject: hi\r\n\r\nthe text\r\n";
         let returned = report(&recipients, message);
         let parsed = MessageParser::default().parse(&returned[..]).unwrap();
-        assert_eq!(parsed.parts[3].content_type().unwrap().subtype(), Some("rfc822"));
+        assert_eq!(parsed.part(3).unwrap().content_type().unwrap().subtype(), Some("rfc822"));
         assert!(returned.windows(message.len()).any(|window| window == message));
         let from_elsewhere = [&b"Received: from x\r\n"[..], message].concat();
         assert!(!report(&recipients, &from_elsewhere).windows(8).any(|window| window == b"the text"));
@@ -491,8 +495,8 @@ mod tests {
             b"--=_report_0123abc--: x\r\nSubject: y\r\n\r\n",
         );
         let parsed = MessageParser::default().parse(&message[..]).unwrap();
-        assert_eq!(parsed.parts.len(), 4);
-        assert!(parsed.parts[3].text_contents().unwrap().contains("Subject: y"));
+        assert_eq!(parsed.root().parts().count(), 4);
+        assert!(parsed.part(3).unwrap().text().unwrap().contains("Subject: y"));
     }
 
     #[test]
@@ -511,7 +515,7 @@ mod tests {
             recipient.remote_mta = Some(host);
             let message = report(&[recipient], &original);
             let parsed = MessageParser::default().parse(&message[..]).unwrap();
-            prop_assert_eq!(parsed.parts.len(), 4);
+            prop_assert_eq!(parsed.root().parts().count(), 4);
             let bare = message.split(|b| *b == b'\n').rev().skip(1).any(|line| !line.ends_with(b"\r"));
             prop_assert!(!bare);
             let text = String::from_utf8_lossy(&message).into_owned();

@@ -59,7 +59,7 @@ pub fn decode(wire: &str) -> Option<String> {
             if bytes.len() % 2 != 0 {
                 return None;
             }
-            let units = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+            let units = bytes.as_chunks().0.iter().map(|pair| u16::from_be_bytes(*pair));
             for c in char::decode_utf16(units) {
                 out.push(c.ok()?);
             }

@@ -50,7 +50,7 @@ impl CellFormats {
         }
         let decimals =
             code.split_once('.').map_or(0, |(_, rest)| rest.bytes().take_while(|c| *c == b'0').count());
-        let decimals = Some(decimals.min(9)).filter(|_| code.contains('0'))?;
+        let decimals = code.contains('0').then_some(decimals.min(9))?;
         if code.contains('%') {
             return Some(format!("{:.decimals$}%", number * 100.0));
         }

@@ -33,8 +33,11 @@ pub(crate) fn text(content: &[u8], limit: usize) -> Option<String> {
     let rank =
         |name: &str| ENTRIES.iter().position(|start| name.starts_with(start) && name.ends_with(".xml"));
     // The shorter name first, so that slide 2 precedes slide 10.
-    let mut names: Vec<_> =
-        archive.file_names().filter_map(|name| Some((rank(name)?, name.len(), name.to_owned()))).collect();
+    let mut names: Vec<_> = archive
+        .file_names()
+        .flatten()
+        .filter_map(|name| Some((rank(&name)?, name.len(), name.into_owned())))
+        .collect();
     names.sort();
     let styles = archive.by_name("xl/styles.xml").map(|xml| BufReader::new(xml.take(MAX_UNPACKED as u64)));
     let formats = styles.map(CellFormats::read).unwrap_or_default();

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use mail_parser::{Message, MessageParser, MessagePart, MimeHeaders as _};
+use mail_parser::{Message, MessageParser, MessagePart};
 use quorumail_message::{EnhancedStatus, headers, list};
 
 use crate::{
@@ -122,11 +122,11 @@ fn read(
     let parsed = MessageParser::default().parse(message)?;
     // Some gateways put the status into a multipart/mixed. These parts exclude those of a returned message.
     let part = |subtypes: &[&str]| {
-        let is_wanted = |part: &&MessagePart<'_>| {
+        let is_wanted = |part: &MessagePart<'_>| {
             let subtype = part.content_type().and_then(|content_type| content_type.subtype());
             subtype.is_some_and(|subtype| subtypes.iter().any(|wanted| wanted.eq_ignore_ascii_case(subtype)))
         };
-        parsed.parts.iter().find(is_wanted).map(|part| message::content(message, part))
+        parsed.root().parts().find(is_wanted).map(|part| part.decoded())
     };
     let body = parsed.body_text(0).unwrap_or_default();
     let (own, quoted) = split_returned(&body);

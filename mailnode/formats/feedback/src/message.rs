@@ -2,10 +2,7 @@
 
 use std::borrow::Cow;
 
-use mail_parser::{
-    Encoding, HeaderName, Message, MessageParser, MessagePart, MimeHeaders as _,
-    decoders::{base64::base64_decode, quoted_printable::quoted_printable_decode},
-};
+use mail_parser::{Message, MessageParser};
 use quorumail_message::headers;
 
 use crate::{
@@ -53,11 +50,8 @@ pub fn looks_like_complaint(message: &[u8]) -> bool {
 pub fn read_complaint(message: &[u8]) -> Option<ReportedMessage> {
     let start = &message[..message.len().min(MAX_COMPLAINT_BYTES)];
     let parsed = parse_parts(start).ok()?;
-    let feedback = with_subtype(start, &parsed, &["feedback-report"])?;
-    Some(arf::reported_message(
-        &feedback,
-        &with_subtype(start, &parsed, &ORIGINAL_SUBTYPES).unwrap_or_default(),
-    ))
+    let feedback = with_subtype(&parsed, &["feedback-report"])?;
+    Some(arf::reported_message(&feedback, &with_subtype(&parsed, &ORIGINAL_SUBTYPES).unwrap_or_default()))
 }
 
 /// Microsoft encodes even ASCII subjects (RFC 2047).
@@ -77,14 +71,14 @@ fn decoded_subject(field: &[u8]) -> Cow<'_, [u8]> {
 pub fn parse(message: &[u8]) -> Result<Vec<Report>, ParseError> {
     let start = &message[..message.len().min(MAX_MESSAGE_BYTES)];
     let parsed = parse_parts(start)?;
-    let mut reports = if let Some(feedback) = with_subtype(start, &parsed, &["feedback-report"]) {
-        let original = with_subtype(start, &parsed, &ORIGINAL_SUBTYPES);
+    let mut reports = if let Some(feedback) = with_subtype(&parsed, &["feedback-report"]) {
+        let original = with_subtype(&parsed, &ORIGINAL_SUBTYPES);
         vec![arf::parse(start, &feedback, &original.unwrap_or_default())?]
     } else {
         ParseError::check(message.len(), MAX_MESSAGE_BYTES, "bytes in a message")?;
         let mut unpacker = Unpacker::default();
-        let mut parts = parsed.parts.iter().filter(|part| !part.is_multipart());
-        parts.try_for_each(|part| unpacker.file(&content(start, part)))?;
+        let mut parts = parsed.root().parts().filter(|part| !part.is_multipart());
+        parts.try_for_each(|part| unpacker.file(&part.decoded()))?;
         unpacker.finish()?
     };
 
@@ -101,19 +95,15 @@ pub fn parse(message: &[u8]) -> Result<Vec<Report>, ParseError> {
 
 fn parse_parts(message: &[u8]) -> Result<Message<'_>, ParseError> {
     check_structure(message)?;
-    let parser = MessageParser::new()
-        .header_content_type(HeaderName::ContentType)
-        .header_text(HeaderName::ContentTransferEncoding)
-        .default_header_ignore();
-    parser.parse(message).ok_or(ParseError::NotAReport)
+    MessageParser::new().parse(message).ok_or(ParseError::NotAReport)
 }
 
 /// The content of the first part that has one of these subtypes.
-fn with_subtype<'a>(message: &'a [u8], parsed: &Message<'_>, subtypes: &[&str]) -> Option<Cow<'a, [u8]>> {
+fn with_subtype<'a>(parsed: &'a Message<'_>, subtypes: &[&str]) -> Option<Cow<'a, [u8]>> {
     let is_wanted = |subtype: &str| subtypes.iter().any(|wanted| wanted.eq_ignore_ascii_case(subtype));
-    let mut parts = parsed.parts.iter().filter(|part| !part.is_multipart());
+    let mut parts = parsed.root().parts().filter(|part| !part.is_multipart());
     let part = parts.find(|part| part.content_type().and_then(|of| of.subtype()).is_some_and(is_wanted));
-    part.map(|part| content(message, part))
+    part.map(|part| part.decoded())
 }
 
 /// Bounds what the MIME parser allocates and how deep it nests, before it runs.
@@ -126,15 +116,4 @@ pub(crate) fn check_structure(message: &[u8]) -> Result<(), ParseError> {
     }
     ParseError::check(lines, MAX_LINES, "lines")?;
     ParseError::check(types.max(boundaries / 2), MAX_PARTS, "MIME parts")
-}
-
-/// The part without its transfer encoding. Not the parser's result, which would damage an archive labelled as text.
-pub(crate) fn content<'a>(message: &'a [u8], part: &MessagePart<'_>) -> Cow<'a, [u8]> {
-    let raw = message.get(part.offset_body as usize..part.offset_end as usize).unwrap_or_default();
-    let decoded = match part.encoding {
-        Encoding::Base64 => base64_decode(raw),
-        Encoding::QuotedPrintable => quoted_printable_decode(raw),
-        Encoding::None => None,
-    };
-    decoded.map_or(Cow::Borrowed(raw), Cow::Owned)
 }

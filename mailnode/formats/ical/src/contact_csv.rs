@@ -96,8 +96,7 @@ pub(crate) fn read(text: &str) -> Result<Vec<Component>, Invalid> {
         );
     };
     let (first, text) = (lines[skipped], &text[lines[..skipped].concat().len()..]);
-    let delimiter =
-        [b'\t', b';', b','].into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
+    let delimiter = (*b"\t;,").into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
     let mut reader = csv::ReaderBuilder::new()
         .delimiter(delimiter.unwrap_or(b','))
         .flexible(true)

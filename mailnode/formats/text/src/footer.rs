@@ -1,6 +1,6 @@
 //! Adds footers to the text that a reader sees. All other parts keep their octets. RFC 2045, RFC 2046.
 
-use mail_parser::decoders::charsets::map::charset_decoder;
+use mail_parser::decoders::charsets::charset_decoder;
 use quorumail_compose::with_crlf;
 use quorumail_message::{
     headers,

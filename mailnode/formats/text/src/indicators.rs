@@ -53,7 +53,7 @@ impl<'a> Indicators<'a> {
             let field = [b"From: ".as_slice(), &mime::value(whole), b"\r\n\r\n"].concat();
             let parsed = MessageParser::default().parse_headers(field.as_slice());
             if let Some(from) = parsed.as_ref().and_then(|parsed| parsed.from()) {
-                addresses.extend(from.iter().filter_map(|one| one.address()).map(normal_address));
+                addresses.extend(from.mailboxes().filter_map(|one| one.address()).map(normal_address));
             }
         }
         // Readers of malformed fields differ, so those that webmail shows count as well.

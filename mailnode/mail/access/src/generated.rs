@@ -4,7 +4,7 @@
 //! a fast hash protects them and checking one costs next to nothing.
 
 use quorumail_store::SecretHash;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::credential::normalize_one_time;
 

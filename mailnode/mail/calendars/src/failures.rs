@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 use quorumail_ical::{
     Component, Series,
     itip::{self, People},
@@ -66,13 +66,13 @@ pub fn may_be_bounce(message: &[u8]) -> bool {
 /// The recipients that a DSN reports as failed. RFC 3464 2.3.
 fn failures_in(message: &[u8]) -> Vec<Failure> {
     let parsed = MessageParser::default().parse(&message[..message.len().min(MAX_EXAMINED)]);
-    let report = parsed.iter().flat_map(|parsed| &parsed.parts).find(|part| {
+    let report = parsed.iter().flat_map(|parsed| parsed.root().parts()).find(|part| {
         part.is_content_type("message", "delivery-status")
             || part.is_content_type("message", "global-delivery-status")
     });
     let Some(report) = report else { return Vec::new() };
     let text =
-        String::from_utf8_lossy(report.contents()).replace('\r', "").replace("\n ", " ").replace("\n\t", " ");
+        String::from_utf8_lossy(&report.decoded()).replace('\r', "").replace("\n ", " ").replace("\n\t", " ");
     let failure = |block: &str| {
         let field = |name: &str| {
             let mut fields = block.lines().filter_map(|line| line.split_once(':'));

@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures::future::BoxFuture;
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 use quorumail_ical::{
     Component, Property, Series, event, fingerprint,
     itip::{self, People},
@@ -66,8 +66,8 @@ pub fn parse(text: &str) -> Option<Component> {
 /// The first calendar with a method. One in an attached message was sent to somebody else.
 pub(crate) fn extract(message: &[u8]) -> Option<Component> {
     let parsed = MessageParser::default().parse(message)?;
-    let calendars = parsed.parts.iter().filter(|part| part.is_content_type("text", "calendar"));
-    let mut calendars = calendars.take(2).filter_map(|part| parse(&quorumail_ical::decode(part.contents())));
+    let calendars = parsed.root().parts().filter(|part| part.is_content_type("text", "calendar"));
+    let mut calendars = calendars.take(2).filter_map(|part| parse(&quorumail_ical::decode(&part.decoded())));
     calendars.find(|calendar| METHODS.iter().any(|method| calendar.has("METHOD", method)))
 }
 

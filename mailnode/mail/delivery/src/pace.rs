@@ -280,7 +280,7 @@ impl Pace {
             }
             Signal::PolicyDeferral(_, reply) => {
                 self.policy_deferrals += 1;
-                let reply = Some(reply).filter(|_| self.policy_deferrals >= DEFERRALS_IN_A_ROW)?;
+                let reply = (self.policy_deferrals >= DEFERRALS_IN_A_ROW).then_some(reply)?;
                 self.throttle.note_refusal(true, now);
                 reply
             }

@@ -278,7 +278,7 @@ fn compose(
 
 #[cfg(test)]
 mod tests {
-    use mail_parser::{MessageParser, MimeHeaders as _};
+    use mail_parser::MessageParser;
     use quorumail_store::PostState;
 
     use super::*;
@@ -316,7 +316,7 @@ mod tests {
         assert_eq!(message.subject(), Some("[announce] Digest of announce for 1970-01-02, 2 posts"));
         assert!(list::has_passed(&digest, &record.address));
         let subtypes: Vec<_> =
-            message.parts.iter().filter_map(|part| part.content_type()?.subtype()).collect();
+            message.root().parts().filter_map(|part| part.content_type()?.subtype()).collect();
         assert_eq!(subtypes, ["mixed", "plain", "digest", "rfc822", "rfc822"]);
         let contents = message.body_text(0).unwrap();
         let lines: Vec<&str> = contents.trim_end().lines().skip(2).collect();

@@ -10,10 +10,7 @@ use std::{
     ops::ControlFlow::{self, Break, Continue},
 };
 
-use mail_parser::{
-    HeaderValue, MessageParser,
-    decoders::{base64::base64_decode, quoted_printable::quoted_printable_decode},
-};
+use mail_parser::{Encoding, MessageParser};
 use quorumail_message::mime::{self, Content, Part};
 
 use crate::assessment::bounded_line;
@@ -139,7 +136,8 @@ impl Search<'_> {
         let unreadable = || Break("nested zip archive that is encrypted or damaged".to_owned());
         let Ok(mut archive) = zip::ZipArchive::new(Cursor::new(archive)) else { return unreadable() };
         for index in 0..archive.len() {
-            if !archive.name_for_index(index).is_some_and(|name| as_saved(name).ends_with(".zip")) {
+            let Some(Ok(name)) = archive.name_for_index(index) else { return unreadable() };
+            if !as_saved(&name).ends_with(".zip") {
                 continue;
             }
             let Ok(file) = archive.by_index(index) else { return unreadable() };
@@ -201,13 +199,12 @@ fn file_names(header: &[u8]) -> Vec<String> {
 fn decoded_names(value: &[u8]) -> Vec<String> {
     let header = [b"Content-Disposition: ", value, b"\r\n\r\n"].concat();
     let parsed = MessageParser::default().parse_headers(header.as_slice());
-    let Some(HeaderValue::ContentType(field)) =
-        parsed.as_ref().and_then(|parsed| parsed.headers().first()).map(|field| &field.value)
-    else {
-        return Vec::new();
-    };
-    let names = field.attributes.iter().flatten().filter(|found| matches!(&*found.name, "name" | "filename"));
-    names.map(|found| found.value.to_string()).collect()
+    let parameters =
+        parsed.iter().filter_map(|parsed| parsed.content_disposition()).flat_map(|field| field.attributes());
+    parameters
+        .filter(|(key, _)| matches!(*key, "name" | "filename"))
+        .map(|(_, name)| name.to_owned())
+        .collect()
 }
 
 /// A value decoded as unstructured text, in which adjacent encoded words are joined (RFC 2047 6.2).
@@ -218,16 +215,13 @@ fn decoded_text(value: &[u8]) -> Option<String> {
 
 /// Undoes a Content-Transfer-Encoding. RFC 2045 6.8: characters outside the base64 alphabet are ignored.
 fn decode<'a>(body: &'a [u8], encoding: &[u8]) -> Cow<'a, [u8]> {
-    let decoded = if encoding.starts_with(b"base64") {
-        let mut text = body.to_vec();
-        text.retain(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte));
-        base64_decode(&text)
+    if encoding.starts_with(b"base64") {
+        Encoding::Base64.decode(body)
     } else if encoding.starts_with(b"quoted-printable") {
-        quoted_printable_decode(body)
+        Encoding::QuotedPrintable.decode(body)
     } else {
-        None
-    };
-    decoded.map_or(Cow::Borrowed(body), Cow::Owned)
+        Cow::Borrowed(body)
+    }
 }
 
 #[cfg(test)]

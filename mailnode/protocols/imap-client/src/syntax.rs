@@ -348,7 +348,7 @@ pub fn status(response: &Response) -> Option<(u64, Option<u64>)> {
 pub fn status_item(response: &Response, name: &str) -> Option<u64> {
     let mut tokens = Tokens::new(after(response, "STATUS")?);
     tokens.string(response)?;
-    tokens.atoms()?.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name))?[1].parse().ok()
+    tokens.atoms()?.as_chunks::<2>().0.iter().find(|pair| pair[0].eq_ignore_ascii_case(name))?[1].parse().ok()
 }
 
 /// The folder of an LSUB response, as the server writes it.

@@ -159,7 +159,7 @@ mod tests {
     }
 
     fn check(record: &Tlsa, name: &str, chain: &[&CertificateDer<'static>]) -> Result<(), Problem> {
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = quorumail_listener::tls::provider().signature_verification_algorithms;
         let issuers: Vec<_> = chain[1..].iter().copied().cloned().collect();
         verify(std::slice::from_ref(record), &[name.to_owned()], chain[0], &issuers, &algorithms)
             .map_err(|problem| problem.kind)

@@ -288,7 +288,7 @@ mod tests {
             text.extend_from_slice(b"\r\n.\r\n");
             if let (Some(End::Complete), _, Ok(body)) = scan(&text) {
                 let ends = body.windows(2).filter(|pair| pair == b"\r\n").count();
-                let (crs, lfs) = [b'\r', b'\n'].map(|end| body.iter().filter(|octet| **octet == end).count()).into();
+                let (crs, lfs) = (*b"\r\n").map(|end| body.iter().filter(|octet| **octet == end).count()).into();
                 prop_assert_eq!((crs, lfs), (ends, ends));
             }
         }

@@ -59,13 +59,21 @@ impl Sources {
         sample_memory(&mut text, self.groups.memory());
         maintenance::sample_corruption(&mut text, &self.scrub, &self.repairer);
         maintenance::sample_search(&mut text, &self.groups.store);
-        crate::attachments::sample(&mut text);
+        sample_attachments(&mut text);
         admin::sample_backups(&mut text, &self.backups);
         maintenance::sample_archive(&mut text, &self.archiver);
         access::sample_consensus(&mut text, &self.groups);
         access::sample_groups(&mut text, &self.groups);
         access::sample_store(&mut text, &self.groups);
         text.into_text()
+    }
+}
+
+fn sample_attachments(text: &mut Exposition) {
+    let mut family =
+        text.counter("search_files_total", "Attached files whose text was to be extracted, by result.");
+    for (result, count) in crate::attachments::file_counts() {
+        family.labelled("result", result, count);
     }
 }
 

@@ -278,7 +278,7 @@ impl GroupRoot {
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("records of the format hold no type that postcard refuses")
+    postcard::to_vec(value).expect("records of the format hold no type that postcard refuses")
 }
 
 /// Reads a record that takes up all of `bytes`.

@@ -339,7 +339,7 @@ fn latest_of(manifest: &Manifest, runs: &Runs) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::{any, prop, prop_assert_eq, proptest};
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     use super::*;
     use crate::{

@@ -54,7 +54,7 @@ pub(crate) fn decode_head(head: &[u8], body: Bytes) -> Result<Command, CommandEr
 
 /// Encodes a directory record.
 pub fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("the model holds no type that postcard refuses")
+    postcard::to_vec(value).expect("the model holds no type that postcard refuses")
 }
 
 /// Reads what [`encode`] wrote.

@@ -37,7 +37,9 @@ pub enum MessageError {
 
 /// A message that begins with its format.
 pub(crate) fn encode(format: u8, message: &impl Serialize) -> Bytes {
-    postcard::to_extend(message, vec![format]).expect("messages hold no type that postcard refuses").into()
+    let mut bytes = vec![format];
+    postcard::to_extend(message, &mut bytes).expect("messages hold no type that postcard refuses");
+    bytes.into()
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(

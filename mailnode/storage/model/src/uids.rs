@@ -132,8 +132,8 @@ impl Holes {
         let mut holes = Self::default();
         match value.split_first() {
             Some((&BITS, bits)) if bits.len() == WORDS * 8 => {
-                for (word, bytes) in holes.0.iter_mut().zip(bits.chunks_exact(8)) {
-                    *word = u64::from_le_bytes(bytes.try_into().map_err(|_| DAMAGED)?);
+                for (word, bytes) in holes.0.iter_mut().zip(bits.as_chunks().0) {
+                    *word = u64::from_le_bytes(*bytes);
                 }
             }
             Some((&RUNS, mut rest)) => {

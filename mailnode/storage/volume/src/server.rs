@@ -165,7 +165,7 @@ impl Server {
 }
 
 fn acceptor(certificate: Arc<Certificate>) -> TlsAcceptor {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = quorumail_listener::tls::provider();
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider has the default versions of TLS");

@@ -74,7 +74,7 @@ impl Place {
     }
 
     fn client_as(&self, address: SocketAddr, access: &str, secret: &str, region: &str) -> AmazonS3 {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        quorumail_listener::tls::install_provider();
         let mut options = ClientOptions::new().with_allow_http(self.ca_pem.is_none());
         if let Some(pem) = &self.ca_pem {
             options = options.with_root_certificate(Certificate::from_pem(pem.as_bytes()).unwrap());

@@ -229,7 +229,7 @@ mod tests {
         client: &CertifiedPem,
         name: &'static str,
     ) -> Result<(), rustls::Error> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = quorumail_listener::tls::provider();
         let mut roots = rustls::RootCertStore::empty();
         roots.add(chain(trust).0.remove(0)).unwrap();
         let roots = Arc::new(roots);

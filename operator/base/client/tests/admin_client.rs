@@ -269,7 +269,7 @@ impl Admin for Node {
 }
 
 fn authority() -> CertifiedPem {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    quorumail_listener::tls::install_provider();
     pki::new_authority("test", Timestamp::now()).unwrap()
 }
 

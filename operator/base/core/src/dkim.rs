@@ -70,8 +70,7 @@ impl StoredKey {
     pub fn make(algorithm: DkimAlgorithm, now: Timestamp) -> Result<Self, KeysError> {
         let (letter, private) = match algorithm {
             DkimAlgorithm::Rsa2048 => {
-                let key = rsa::RsaPrivateKey::new(&mut rsa::rand_core::OsRng, RSA_BITS)
-                    .map_err(|_| KeysError::NotMade)?;
+                let key = rsa::PrivateKey::new(&mut rand::rng(), RSA_BITS).map_err(|_| KeysError::NotMade)?;
                 let der = key.to_pkcs8_der().map_err(|_| KeysError::NotMade)?;
                 ('r', STANDARD.encode(der.as_bytes()))
             }

@@ -13,7 +13,7 @@ use quorumail_crds::{
     mailbox::{Quota, Usage},
     maildirectory::LOGIN_LABEL,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::{
     accounts::{plan::keep_seconds, renames, unserved},

@@ -159,7 +159,7 @@ fn the_alerts_of_the_chart_are_those_that_are_told() {
 
 #[tokio::test]
 async fn how_many_queries_a_report_takes_is_known_before() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    quorumail_listener::tls::install_provider();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let nothing = || async { r#"{"status":"success","data":{"result":[]}}"# };

@@ -83,12 +83,15 @@ fn scan(text: &str, document: &mut usize, lines_before: usize, visitor: &mut imp
     let (mut open, mut path) = (Vec::<Collection>::new(), String::new());
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         match event {
-            Event::Scalar(..) | Event::Alias(..) | Event::MappingStart(..) | Event::SequenceStart(..) => {}
-            Event::MappingEnd | Event::SequenceEnd => {
+            Event::Scalar { .. }
+            | Event::Alias { .. }
+            | Event::MappingStart { .. }
+            | Event::SequenceStart { .. } => {}
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => {
                 open.pop();
                 continue;
             }
-            Event::DocumentEnd => {
+            Event::DocumentEnd { .. } => {
                 *document += 1;
                 path.clear();
                 continue;
@@ -102,15 +105,15 @@ fn scan(text: &str, document: &mut usize, lines_before: usize, visitor: &mut imp
                 path.push_str(&format!("[{}]", parent.nodes));
             } else if is_key {
                 path.truncate(parent.path_length);
-                let key = if let Event::Scalar(key, ..) = &event { key } else { "?" };
+                let key = if let Event::Scalar { value: key, .. } = &event { key } else { "?" };
                 path.extend([if parent.path_length == 0 { "" } else { "." }, key]);
             }
             parent.nodes += 1;
         }
         let line = lines_before + span.start.line();
         visitor(Node { document: *document, path: &path, line, is_key, event: &event });
-        let is_mapping = matches!(event, Event::MappingStart(..));
-        if is_mapping || matches!(event, Event::SequenceStart(..)) {
+        let is_mapping = matches!(event, Event::MappingStart { .. });
+        if is_mapping || matches!(event, Event::SequenceStart { .. }) {
             open.push(Collection { is_mapping, nodes: 0, path_length: path.len() });
         }
     }

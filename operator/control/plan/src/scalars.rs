@@ -78,8 +78,8 @@ pub(crate) fn findings(files: &Files) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (file, objects) in sources.values() {
         lines::visit(&file.text, |node| {
-            let Event::Scalar(text, style, _, None) = node.event else { return };
-            let reading = Reading::of(text, *style == ScalarStyle::Plain, file.is_kustomized);
+            let Event::Scalar { value: text, style, tag: None, .. } = node.event else { return };
+            let reading = Reading::of(text, matches!(style, ScalarStyle::Plain { .. }), file.is_kustomized);
             let Some(reading) = reading.filter(|_| !node.is_key) else { return };
             let owner =
                 lines::lineage(node.path).find_map(|path| Some((path, objects.get(&(node.document, path))?)));

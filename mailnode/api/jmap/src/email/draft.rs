@@ -5,7 +5,6 @@
 use std::collections::HashSet;
 
 use mail_builder::{
-    encoders::Base64Encoder,
     headers::{Header as _, content_type::ContentType},
     mime::{BodyPart, MimePart, make_boundary},
 };
@@ -143,7 +142,7 @@ pub(super) fn append_blob(out: &mut Vec<u8>, content: &[u8], is_message: bool) {
         out.extend_from_slice(&transfer_form(content));
     } else {
         out.extend_from_slice(b"Content-Transfer-Encoding: base64\r\n\r\n");
-        Base64Encoder::new().wrap_lines().encode_into(content, out);
+        encodify::base64::MIME.encode_append(content, out);
     }
 }
 

@@ -4,7 +4,7 @@
 
 use icu_normalizer::ComposingNormalizerBorrowed;
 use mail_builder::headers::{Header as _, address, message_id::MessageId, text::Text, url::URL};
-use mail_parser::parsers::MessageStream;
+use mail_parser::HeaderForm;
 use quorumail_compose::one_line;
 use quorumail_message::mime;
 use quorumail_text::{People, decode_header, header_in_utf8, people};
@@ -285,8 +285,8 @@ fn group(people: People) -> Group {
 
 fn date(raw: &[u8]) -> Option<mail_parser::DateTime> {
     let line = [raw, b"\n"].concat();
-    let parsed = MessageStream::new(&line).parse_date();
-    parsed.as_datetime().cloned().filter(mail_parser::DateTime::is_valid).or_else(|| {
+    let parsed = HeaderForm::Date.parse(&line);
+    parsed.value().as_datetime().filter(mail_parser::DateTime::is_valid).or_else(|| {
         // mail-parser misses a named zone after a time without seconds.
         let time = jiff::fmt::rfc2822::parse(std::str::from_utf8(raw).ok()?.trim()).ok()?;
         mail_parser::DateTime::parse_rfc3339(&time.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string())

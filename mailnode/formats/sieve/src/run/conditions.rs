@@ -259,7 +259,10 @@ impl Run<'_> {
             Source::Strings(texts) => {
                 self.expand_all(texts)?.into_iter().filter(|text| !(for_count && text.is_empty())).collect()
             }
-            Source::Flags(variables) if variables.is_empty() => self.parse_flags(&[self.flags.to_owned()])?,
+            Source::Flags(variables) if variables.is_empty() => {
+                let flags = [self.flags.to_owned()];
+                self.parse_flags(&flags)?
+            }
             Source::Flags(variables) => {
                 let mut flags = Vec::new();
                 for variable in variables {

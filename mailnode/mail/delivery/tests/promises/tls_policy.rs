@@ -28,7 +28,7 @@ fn certificate(name: &str) -> (TlsAcceptor, Arc<client::Tls>) {
     let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
-    let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let server = ServerConfig::builder_with_provider(quorumail_listener::tls::provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

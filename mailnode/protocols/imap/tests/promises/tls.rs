@@ -9,7 +9,7 @@ use tokio::{io::AsyncReadExt, io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::TlsConnector;
 
 fn certificate() -> (Arc<dyn TlsSource>, TlsConnector) {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = quorumail_listener::tls::provider();
     let made = rcgen::generate_simple_self_signed(["mail.example.org".to_owned()]).unwrap();
     let chain = vec![made.cert.der().clone()];
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();

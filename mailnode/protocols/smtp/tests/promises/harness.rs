@@ -144,7 +144,7 @@ impl Certificate {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let der = made.cert.der().clone();
         let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
-        let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let server = ServerConfig::builder_with_provider(quorumail_listener::tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
@@ -280,7 +280,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     /// A handshake that trusts `certificate`.
     pub(crate) async fn secure(self, certificate: &Certificate) -> std::io::Result<Wire<TlsStream<S>>> {
         assert!(self.0.buffer().is_empty());
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(quorumail_listener::tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(certificate.roots())

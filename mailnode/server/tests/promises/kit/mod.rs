@@ -125,7 +125,7 @@ impl Cluster {
 
     /// Certificates and ports, for nodes that do not run yet.
     fn prepare(dir: tempfile::TempDir, nodes: usize) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        quorumail_listener::tls::install_provider();
         let authority = Authority::new(&dir.path().join("pki"));
         authority.issue("node", NODE_NAME);
         authority.issue("public", "localhost");

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorumail_backup::*;
 use quorumail_journal::Position;
 use quorumail_store::*;
-use rand::{RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 pub const GROUP: u32 = 1;

@@ -92,20 +92,24 @@ impl Layout {
     }
 }
 
+/// The error of decoding a slice.
+pub(crate) type PostcardError =
+    postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>;
+
 /// Appends a value and then the layout, if there is one. The bytes of a cluster that has never grown are therefore
 /// those that earlier versions write.
-pub(crate) fn encode_with(prefix: Vec<u8>, value: &impl Serialize, layout: Option<&Layout>) -> Vec<u8> {
-    let bytes = postcard::to_extend(value, prefix).expect("a position can always be encoded");
-    match layout {
-        Some(layout) => postcard::to_extend(layout, bytes).expect("a layout can always be encoded"),
-        None => bytes,
+pub(crate) fn encode_with(mut bytes: Vec<u8>, value: &impl Serialize, layout: Option<&Layout>) -> Vec<u8> {
+    postcard::to_extend(value, &mut bytes).expect("a position can always be encoded");
+    if let Some(layout) = layout {
+        postcard::to_extend(layout, &mut bytes).expect("a layout can always be encoded");
     }
+    bytes
 }
 
 /// The inverse of [`encode_with`], for the bytes after the prefix.
 pub(crate) fn decode_with<T: DeserializeOwned>(
     bytes: &[u8],
-) -> Result<(T, Option<Arc<Layout>>), postcard::Error> {
+) -> Result<(T, Option<Arc<Layout>>), PostcardError> {
     let (value, rest) = postcard::take_from_bytes(bytes)?;
     let layout = if rest.is_empty() { None } else { Some(Arc::new(postcard::from_bytes(rest)?)) };
     Ok((value, layout))

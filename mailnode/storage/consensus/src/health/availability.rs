@@ -61,7 +61,7 @@ impl Availability {
     pub(crate) fn begin_aside(&self) -> Option<u64> {
         let turn = self.turns_aside.fetch_add(1, Ordering::Relaxed) + 1;
         let begin = |now| (now != PERMANENT).then_some(turn);
-        self.leaving.fetch_update(Ordering::AcqRel, Ordering::Acquire, begin).ok().map(|_| turn)
+        self.leaving.try_update(Ordering::AcqRel, Ordering::Acquire, begin).ok().map(|_| turn)
     }
 
     /// Ends a step-aside. Returns false if a later one, or a permanent departure, has superseded it.

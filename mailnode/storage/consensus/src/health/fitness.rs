@@ -222,7 +222,7 @@ impl Judge {
         core.problems.set(ProblemKind::Link, links);
         let stands_out = |count: fn(&HealthReport) -> u32| {
             let is_far_better = |peer: &HealthReport| count(peer).saturating_mul(PEER_FACTOR) <= count(own);
-            Some(count(own)).filter(|_| peers.iter().any(is_far_better))
+            peers.iter().any(is_far_better).then(|| count(own))
         };
         for (kind, count, what) in [
             (

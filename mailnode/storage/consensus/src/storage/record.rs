@@ -9,6 +9,7 @@
 use bytes::Bytes;
 use quorumail_journal::HEAD_BYTES;
 
+use crate::cluster::layout::PostcardError;
 use crate::types::{Command, Entry, LogId, Payload, Vote, log_id, term_of};
 
 /// Version of the format below. Records of another version are refused.
@@ -104,20 +105,20 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<Bytes> {
         }
         Payload::Normal(Command::Growth(mark)) => {
             head.push(PAYLOAD_GROWTH);
-            head.extend(postcard::to_stdvec(mark).expect("a growth mark can always be encoded"));
+            head.extend(postcard::to_vec(mark).expect("a growth mark can always be encoded"));
             vec![head.into()]
         }
         Payload::Membership(membership) => {
             head.push(PAYLOAD_MEMBERSHIP);
-            head.extend(postcard::to_stdvec(membership).expect("a membership can always be encoded"));
+            head.extend(postcard::to_vec(membership).expect("a membership can always be encoded"));
             vec![head.into()]
         }
     }
 }
 
 fn encode(kind: u8, content: &impl serde::Serialize) -> Vec<Bytes> {
-    let head = vec![kind, FORMAT];
-    let record = postcard::to_extend(content, head).expect("a mark in the log can always be encoded");
+    let mut record = vec![kind, FORMAT];
+    postcard::to_extend(content, &mut record).expect("a mark in the log can always be encoded");
     assert!(record.len() <= HEAD_BYTES, "a mark of {} bytes does not fit into a record's head", record.len());
     vec![record.into()]
 }
@@ -162,7 +163,7 @@ pub(crate) fn decode(payload: &[u8]) -> Result<Decoded, DecodeError> {
     if *format != FORMAT {
         return Err(unknown_format(*format));
     }
-    let wrong = |error: postcard::Error| DecodeError(format!("kind {kind}: {error}"));
+    let wrong = |error: PostcardError| DecodeError(format!("kind {kind}: {error}"));
     Ok(match *kind {
         KIND_ENTRY => Decoded::Entry(entry_head(rest)?.0),
         KIND_VOTE => Decoded::Vote(postcard::from_bytes(rest).map_err(wrong)?),

@@ -99,7 +99,7 @@ impl SnapshotHead {
 }
 
 pub(crate) fn encode(message: &impl Serialize) -> Bytes {
-    postcard::to_stdvec(message).expect("the engine's messages can always be encoded").into()
+    postcard::to_vec(message).expect("the engine's messages can always be encoded").into()
 }
 
 fn check_format(format: u32) -> Result<(), WireError> {

@@ -176,6 +176,6 @@ async fn write(
     value: &impl Serialize,
     how: NoteWrite,
 ) -> io::Result<()> {
-    let (journal, bytes) = (journal.clone(), postcard::to_stdvec(value).map_err(io::Error::other)?);
+    let (journal, bytes) = (journal.clone(), postcard::to_vec(value).map_err(io::Error::other)?);
     offload(move || journal.write_note(name, &bytes, how)).await?
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorumail_consensus::{GroupId, GroupStatus, LogRetention, NodeId, ProposeError, Topology};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::RwLock;
 
 use crate::kit::{self, CALM, Cluster, ONE_AT_A_TIME, PATIENCE, until};

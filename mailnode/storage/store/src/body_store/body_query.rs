@@ -61,7 +61,7 @@ pub enum BodyReply {
 impl BodyQuery {
     /// The bytes for [`Store::query_bytes`].
     pub fn encode(&self) -> Bytes {
-        postcard::to_extend(self, vec![FORMAT]).expect("numbers can always be encoded").into()
+        records::append(vec![FORMAT], self).into()
     }
 
     /// Like [`BodyQuery::encode`], for a read that must check the body's hash. Older versions ignore the request.

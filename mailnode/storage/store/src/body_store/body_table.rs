@@ -85,7 +85,7 @@ impl BodyState {
             prefix.push(HASHED);
             prefix.extend_from_slice(&hash.0);
         }
-        postcard::to_extend(self, prefix).expect("the state of a body holds no type that postcard refuses")
+        records::append(prefix, self)
     }
 
     /// The state in front of a value, and the rest.
@@ -109,7 +109,7 @@ impl BodyEntry {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let Some(BodyRef { record, offset, .. }) = self.place else { return self.state.encode() };
         let place = (record.segment, record.offset, record.len, offset);
-        postcard::to_extend(&place, self.state.encode()).expect("numbers can always be encoded")
+        records::append(self.state.encode(), &place)
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, StoreError> {

@@ -81,8 +81,8 @@ impl<T> Weighter<Vec<u8>, Entry<T>> for BySize {
 struct Entries<T>(Mutex<Cache<Vec<u8>, Entry<T>, BySize>>);
 
 impl<T: Clone> Entries<T> {
-    fn new(capacity: u64, typical_bytes: u64) -> Self {
-        Self(Mutex::new(Cache::with_weighter((capacity / typical_bytes) as usize, capacity, BySize)))
+    fn new(capacity: u64) -> Self {
+        Self(Mutex::new(Cache::with_weighter(capacity, BySize)))
     }
 
     fn get(&self, key: &[u8], stamp: u64) -> Option<T> {
@@ -120,8 +120,8 @@ impl IndexCache {
             hasher: RandomState::new(),
             stamps: (0..STAMPS).map(|_| AtomicU64::new(0)).collect(),
             written: AtomicU64::new(0),
-            records: Entries::new(bytes / 8, 256),
-            columns: Entries::new(bytes - bytes / 8, 8192),
+            records: Entries::new(bytes / 8),
+            columns: Entries::new(bytes - bytes / 8),
             counts: Counts::default(),
         }
     }

@@ -14,8 +14,13 @@ use crate::{
 pub(crate) const USUAL_BYTES: usize = 64;
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, Vec::with_capacity(USUAL_BYTES))
-        .expect("values of the index hold no type that postcard refuses")
+    append(Vec::with_capacity(USUAL_BYTES), value)
+}
+
+/// `bytes`, followed by the encoded value.
+pub(crate) fn append<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Vec<u8> {
+    postcard::to_extend(value, &mut bytes).expect("values of the index hold no type that postcard refuses");
+    bytes
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError> {

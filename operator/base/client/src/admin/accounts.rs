@@ -9,7 +9,7 @@ use quorumail_proto::admin::{
     ResetPasswordRequest, ResolveRecipientsRequest, RestoreAccountsRequest, RestoredAccount,
     VerifyLoginRequest, accounts_client::AccountsClient, address_state::Kind, verify_login_response::Outcome,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use tonic::{Code, transport::Channel};
 
 use super::{AdminClient, AdminError, MAX_ANSWER, Node, READ_DEADLINE, WRITE_DEADLINE, timed};

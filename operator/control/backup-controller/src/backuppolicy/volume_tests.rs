@@ -203,7 +203,7 @@ async fn the_server_takes_what_is_made_for_it_and_clients_trust_it_by_the_name_o
     let mut roots = rustls::RootCertStore::empty();
     let ca = value(&made, CA_CERT);
     roots.add(rustls::pki_types::CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = quorumail_listener::tls::provider();
     let config =
         rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());

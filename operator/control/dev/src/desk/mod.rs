@@ -318,7 +318,7 @@ impl Console {
 fn tls(dir: &Path) -> Result<ServerConfig, Box<dyn std::error::Error>> {
     let dir = state::pki_dir(dir, "public");
     let chain = CertificateDer::pem_file_iter(dir.join(CERT_KEY))?.collect::<Result<_, _>>()?;
-    let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ServerConfig::builder_with_provider(quorumail_listener::tls::provider());
     let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
     Ok(builder.with_single_cert(chain, PrivateKeyDer::from_pem_file(dir.join(KEY_KEY))?)?)
 }

@@ -45,7 +45,7 @@ struct Target {
 pub(super) async fn probe_domains(shared: Arc<Shared>) {
     let mut targets = BTreeMap::new();
     let mut is_first = true;
-    for round in 0.. {
+    for round in 0..=usize::MAX {
         let next = Instant::now() + PROBE_INTERVAL;
         let current = shared.current.read().clone();
         if let Some(current) = current {

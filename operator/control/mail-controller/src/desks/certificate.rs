@@ -135,7 +135,7 @@ fn parse(pair: &CertifiedPem) -> Result<Arc<CertifiedKey>, Failure> {
     // The parser's error may quote the key.
     let key =
         PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).map_err(|_| "the private key is not valid PEM")?;
-    Ok(Arc::new(CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider())?))
+    Ok(Arc::new(CertifiedKey::from_der(chain, key, &quorumail_listener::tls::provider())?))
 }
 
 #[cfg(test)]

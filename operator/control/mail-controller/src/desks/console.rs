@@ -41,7 +41,10 @@ async fn listen(
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let Some(address) = settings.console_listen else { return Ok(()) };
     let certificate = Certificate::start(client, settings).await?;
-    let tls = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificate);
+    let tls = rustls::ServerConfig::builder_with_provider(quorumail_listener::tls::provider())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_cert_resolver(certificate);
     let mut endpoints = vec![(address, Some(Arc::new(tls)))];
     if let Ok(plain) = std::env::var(HTTP_LISTEN) {
         endpoints.push((plain.parse().map_err(|error| format!("{HTTP_LISTEN}: {error}"))?, None));

@@ -118,7 +118,7 @@ mod tests {
         wanted.not_after = rcgen::date_time_ymd(year, 1, 1);
         let certificate = wanted.self_signed(&key).unwrap().der().clone();
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = quorumail_listener::tls::provider();
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

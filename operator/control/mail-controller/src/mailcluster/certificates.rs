@@ -65,7 +65,7 @@ pub fn unusable(secret: &Secret) -> Option<String> {
     let Ok(key) = PrivateKeyDer::from_pem_slice(key.as_bytes()) else {
         return Some(format!("{KEY_KEY} contains no PEM private key"));
     };
-    match CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()) {
+    match CertifiedKey::from_der(chain, key, &quorumail_listener::tls::provider()) {
         Ok(_) => None,
         Err(rustls::Error::InconsistentKeys(_)) => {
             Some(format!("{KEY_KEY} does not match the certificate in {CERT_KEY}"))

@@ -4,9 +4,9 @@
 //! the mail that was sent can share it. Nor does another size disprove it, because Exchange estimates sizes. Where there
 //! is doubt, a digest of the content decides.
 
-use std::{collections::BTreeSet, ops::RangeInclusive};
+use std::{borrow::Cow, collections::BTreeSet, ops::RangeInclusive};
 
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 use quorumail_client::admin::source_of;
 
 /// The header fields that identify a message.
@@ -61,14 +61,18 @@ pub(crate) fn digest(message: &[u8]) -> Digest {
     let Some(parsed) = MessageParser::new().parse(message) else { return *blake3::hash(message).as_bytes() };
     let mut hasher = blake3::Hasher::new();
     for recipients in [parsed.to(), parsed.cc(), parsed.bcc()] {
-        for recipient in recipients.into_iter().flat_map(|list| list.iter()) {
+        for recipient in recipients.into_iter().flat_map(|list| list.mailboxes()) {
             hasher.update(recipient.address().unwrap_or_default().to_lowercase().as_bytes()).update(b",");
         }
         hasher.update(b"\n");
     }
-    for part in &parsed.parts {
+    for part in parsed.root().parts() {
         hasher.update(b"\0").update(part.attachment_name().unwrap_or_default().as_bytes()).update(b"\0");
-        for line in part.contents().trim_ascii_end().split(|byte| *byte == b'\n') {
+        // Text is compared in UTF-8. The content of a multipart is its boundaries and its parts.
+        let text = part.is_text().then(|| part.text()).flatten();
+        let octets = if text.is_some() || part.is_multipart() { Cow::default() } else { part.decoded() };
+        let content = text.as_deref().map_or(&*octets, str::as_bytes);
+        for line in content.trim_ascii_end().split(|byte| *byte == b'\n') {
             let unquoted = &line[line.iter().take_while(|byte| **byte == b'>').count()..];
             let line = if unquoted.starts_with(b"From ") { unquoted } else { line };
             hasher.update(line.strip_suffix(b"\r").unwrap_or(line)).update(b"\n");

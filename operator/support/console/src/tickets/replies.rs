@@ -32,7 +32,7 @@ pub(super) async fn show(staff: Staff) -> PageResult {
 }
 
 pub(super) async fn save(staff: Staff, form: Fields) -> PageResult {
-    let text = Some(form.get("text")).filter(|_| !form.has("delete"));
+    let text = (!form.has("delete")).then(|| form.get("text"));
     match saved_replies::save(
         &staff.desk,
         &staff.address,

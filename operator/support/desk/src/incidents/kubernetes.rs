@@ -87,7 +87,7 @@ mod tests {
 
     /// An API server that answers one request, and returns its first line and its body.
     async fn server(status: u16, answer: Value) -> (KubernetesStorage, JoinHandle<(String, Vec<u8>)>) {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        quorumail_listener::tls::install_provider();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let request = tokio::spawn(async move {

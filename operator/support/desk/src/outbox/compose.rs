@@ -155,7 +155,7 @@ fn media_type(given: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use mail_parser::{MessageParser, MimeHeaders as _};
+    use mail_parser::MessageParser;
 
     use super::*;
 
@@ -192,10 +192,13 @@ mod tests {
         let message = MessageParser::new().parse(&bytes).unwrap();
         assert_eq!(message.message_id(), Some(id.as_str()));
         assert_eq!(message.subject(), Some("Grüße Bcc: eve@example.net body"));
-        assert_eq!(message.header_raw("Auto-Submitted").map(str::trim), Some("auto-generated"));
+        assert_eq!(
+            message.headers().get("Auto-Submitted").unwrap().raw_value().trim_ascii(),
+            b"auto-generated"
+        );
         assert!(message.body_text(0).unwrap().starts_with("a\r\nb\r\nxxx"));
-        assert_eq!(message.attachment(0).unwrap().contents(), content);
-        assert_eq!(message.attachment(1).unwrap().attachment_name(), Some("a\".txt"));
+        assert_eq!(message.attachments().next().unwrap().decoded(), content);
+        assert_eq!(message.attachments().nth(1).unwrap().attachment_name(), Some("a\".txt"));
     }
 
     #[test]

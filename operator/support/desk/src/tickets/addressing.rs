@@ -1,6 +1,6 @@
 //! Whom a message is for, where answers to it go, and whether its author logged in.
 
-use mail_parser::Message;
+use mail_parser::{AddressList, Message};
 use quorumail_crds::mailinglist::PostingPolicy;
 use quorumail_message::{Address, list};
 
@@ -32,10 +32,10 @@ pub(super) struct Addressing {
 
 impl Addressing {
     pub(super) fn read(message: &Message<'_>, header: &[u8]) -> Self {
-        let all = |field: Option<&mail_parser::Address<'_>>| -> Vec<String> {
+        let all = |field: Option<AddressList<'_>>| -> Vec<String> {
             let parsed = field
                 .into_iter()
-                .flat_map(|field| field.iter())
+                .flat_map(|field| field.mailboxes())
                 .filter_map(|one| Address::parse_foreign(one.address()?).ok());
             parsed
                 .map(|address| address.key())

@@ -2,7 +2,7 @@
 
 use std::panic::catch_unwind;
 
-use mail_parser::{HeaderValue, Message, MessageParser};
+use mail_parser::{Message, MessageParser, TextList};
 use quorumail_message::{Address, headers, list, mime};
 use serde::{Deserialize, Serialize};
 
@@ -149,11 +149,16 @@ pub(super) fn unavailable(id: &str) -> Incoming {
 
 fn from_header(message: &Message<'_>) -> Incoming {
     let author = message.from().and_then(|from| from.first());
-    let addresses = [author.and_then(|author| author.address()), message.return_path().as_text()];
+    let addresses =
+        [author.and_then(|author| author.address()), message.return_path().and_then(|path| path.first())];
     let sender = addresses.into_iter().flatten().find_map(|text| Address::parse_foreign(text).ok());
-    let ids = |value: &HeaderValue<'_>| -> Vec<String> {
-        let list = value.as_text_list().unwrap_or_default();
-        list.iter().rev().filter_map(|id| message_id(id)).take(MAX_REFERENCES).collect()
+    let ids = |list: Option<TextList<'_>>| -> Vec<String> {
+        list.into_iter()
+            .flat_map(|list| list.iter())
+            .rev()
+            .filter_map(message_id)
+            .take(MAX_REFERENCES)
+            .collect()
     };
     Incoming {
         sender: sender.map(|address| address.key()).unwrap_or_default(),

@@ -4,7 +4,7 @@
 //! or give a rating in the recipient's name.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use mail_parser::decoders::{base64::base64_decode, quoted_printable::quoted_printable_decode};
+use mail_parser::Encoding;
 use quorumail_message::mime::{self, Content, Part};
 
 /// A [link](crate::link) ends in its expiry time, a dot and its signature in hexadecimal.
@@ -66,9 +66,9 @@ fn redact(content: &mut Vec<u8>, depth: usize) -> bool {
         let encoding = mime::field(&content[part.header], "Content-Transfer-Encoding").unwrap_or_default();
         let is_base64 = encoding.eq_ignore_ascii_case(b"base64");
         let decoded = if is_base64 {
-            base64_decode(&content[part.body.clone()])
+            Some(Encoding::Base64.decode(&content[part.body.clone()]).into_owned())
         } else if encoding.eq_ignore_ascii_case(b"quoted-printable") {
-            quoted_printable_decode(&content[part.body.clone()])
+            Some(Encoding::QuotedPrintable.decode(&content[part.body.clone()]).into_owned())
         } else {
             None
         };

@@ -218,7 +218,8 @@ impl StateMachine for Toy {
     fn snapshot(&self, group: GroupId) -> Result<Box<dyn SnapshotReader>, MachineError> {
         let state = self.groups.lock().get(&group).cloned().unwrap_or_default();
         let format = if state.level >= NEXT_LEVEL { 2 } else { 1 };
-        let bytes = postcard::to_extend(&state, vec![format]).expect("the state can be encoded");
+        let mut bytes = vec![format];
+        postcard::to_extend(&state, &mut bytes).expect("the state can be encoded");
         let bytes = Bytes::from(bytes);
         let readable = match self.unreadable.load(Ordering::Relaxed) {
             true => bytes.len() / 2,
@@ -259,7 +260,7 @@ impl StateMachine for Toy {
         if *ended {
             return Err(MachineError { group: 0, reason: "the node has crashed".into() });
         }
-        let bytes = postcard::to_stdvec(&*self.groups.lock()).expect("the state can be encoded");
+        let bytes = postcard::to_vec(&*self.groups.lock()).expect("the state can be encoded");
         let wrong = |error: std::io::Error| MachineError { group: 0, reason: error.to_string() };
         let new = self.file.with_extension("new");
         std::fs::write(&new, bytes).map_err(wrong)?;

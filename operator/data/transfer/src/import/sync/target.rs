@@ -99,7 +99,7 @@ impl Target<'_> {
 
     pub(super) async fn uids(&self, folder: u32) -> Result<BTreeSet<u32>, ImportError> {
         let listed = self.admin.list_target_uids(self.messages(folder, &[])).await?;
-        Ok(listed.bounds.chunks_exact(2).flat_map(|range| range[0]..=range[1]).collect())
+        Ok(listed.bounds.as_chunks().0.iter().flat_map(|&[first, last]| first..=last).collect())
     }
 
     /// The fingerprint and UID of each message.
