@@ -1,10 +1,22 @@
 #!/usr/bin/env bash
-# Installs the pinned Node.js and npm, unless they are cached. Prints the directory of their programs.
-# Debian 12's own Node.js 18 is too old for the webmail's tests.
+# Prints a directory with node and npm: this machine's if they are new enough, or else pinned ones, installed once.
 set -euo pipefail
-version=22.22.3
-npm_version=10.9.4
-target=$HOME/.cache/quorumail/tools/nodejs-$version
+version=26.10.0
+npm_version=12.2.3
+tools=$HOME/.cache/quorumail/tools
+target=$tools/nodejs-$version
+
+machine_has_node() {
+  local found
+  found=$(node --version 2>/dev/null) && command -v npm >/dev/null || return 1
+  found=${found#v}
+  [ "${found%%.*}" -ge "${version%%.*}" ]
+}
+
+# Callers put the directory first on their PATH, where /usr/bin would hide the user's Python and Go.
+link() {
+  [ "$target/bin/$1" -ef "$2" ] || ln -sf "$(readlink -f "$2")" "$target/bin/$1"
+}
 
 from_conda() {
   command -v micromamba >/dev/null &&
@@ -21,11 +33,16 @@ from_npm() {
     "$package@$version" "npm@$npm_version"
 }
 
-mkdir -p "${target%/*}"
+mkdir -p "$tools"
 # Parallel test processes call this at the same time.
 exec 9>"$target.lock"
 flock 9
-if [ ! -e "$target/installed" ]; then
+if machine_has_node; then
+  target=$tools/nodejs-machine
+  mkdir -p "$target/bin"
+  link node "$(node --print process.execPath)"
+  link npm "$(command -v npm)"
+elif [ ! -e "$target/installed" ]; then
   { from_conda || from_npm; } >&2
   [ "$("$target/bin/node" --version)" = "v$version" ]
   touch "$target/installed"
