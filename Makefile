@@ -8,7 +8,7 @@ PROFILE ?= dev
 IS_DEV   = $(filter dev test,$(PROFILE))
 
 # Builds go to target/. Where .ci/run has created the shared directory, the dev builds of all checkouts go there.
-ifneq ($(and $(IS_DEV),$(filter-out help down packages tools version bench% dist% images fuzz,$(MAKECMDGOALS))),)
+ifneq ($(and $(IS_DEV),$(filter-out help down packages python-tools tools version bench% dist% images fuzz,$(MAKECMDGOALS))),)
 SHARED_TARGET := $(wildcard $(HOME)/.cache/quorumail/target)
 endif
 export CARGO_TARGET_DIR ?= $(or $(SHARED_TARGET),$(CURDIR)/target)
@@ -60,11 +60,10 @@ test-all: ci-prerequisites ## Every test, in four parts that also run alone: PAR
 	@$(SUITE) $(or $(PART),test-all)
 
 ci-prerequisites:
-	@$(NEEDS) root rust cc clippy go
-	@tests/packages.sh python3
+	@$(NEEDS) root rust cc python clippy go
 
 test-bare: ## Runs `make dev`, `make test` and `make lint` on a new, minimal Debian 12; STEPS='dev test' selects some
-	@$(NEEDS) root rust go
+	@$(NEEDS) root rust python go
 	tests/bare.sh $(STEPS)
 
 check: lint unit ## Lint and all crate tests
@@ -76,7 +75,7 @@ demo: demo-prerequisites packages build cluster image-archive ## A tour on a rea
 	$(PYTHON) tests/e2e/demo.py
 
 demo-prerequisites:
-	@$(NEEDS) root rust cc go
+	@$(NEEDS) root rust cc python go
 
 down: ## Stops the local Kubernetes and everything it started
 	@if [ -x $(OUT)/cluster ]; then $(OUT)/cluster down; fi
@@ -99,7 +98,7 @@ image-archive:
 	  objcopy --strip-debug $(BIN)/$$program $(OUT)/image/bin/$$program; done
 	$(OUT)/cluster image --name $(IMAGE) --containerfile Containerfile.prebuilt --context $(OUT)/image --out $(OUT)/quorumail.tar
 
-manifests: cluster-program build ## Writes the generated files: CRDs, reference pages, plain manifests, dashboards
+manifests: python-tools cluster-program build ## Writes the generated files: CRDs, reference pages, plain manifests, dashboards
 	$(BIN)/crdgen
 	HELM=$$($(OUT)/cluster tool helm)/helm tests/lint-chart.sh --write
 	$(PYTHON) tests/dashboards.py --write

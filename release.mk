@@ -50,17 +50,16 @@ dist-bom:
 	  --output cyclonedx-json=$(DIST)/$(DIST_NAME).cdx.json
 
 .PHONY: version
-version: ## Copies the version from Cargo.toml to Cargo.lock, the chart, the manifests and the docs
+version: python-tools ## Copies the version from Cargo.toml to Cargo.lock, the chart, the manifests and the docs
 	cargo update --workspace
 	$(PYTHON) tests/lint/version.py --write
 
 .PHONY: lint-version
-lint-version:
+lint-version: python-tools
 	$(PYTHON) tests/lint/version.py $(if $(RELEASE_TAG),--tag "$$RELEASE_TAG")
 
 .PHONY: api-check
-api-check: PACKAGES = python3 python3-pytest
-api-check: packages semver-checks ## Fails if a public Rust item of the last release is gone or has changed incompatibly
+api-check: python-tools semver-checks ## Fails if a public Rust item of the last release is gone or has changed incompatibly
 	$(call say,Public Rust API)
 	SEMVER_CHECKS=$(SEMVER) $(PYTHON) -m pytest -q -p no:cacheprovider tests/api
 	SEMVER_CHECKS=$(SEMVER) $(PYTHON) tests/api/api_check.py

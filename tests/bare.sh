@@ -2,7 +2,7 @@
 # Proves the README's commands on a new, minimal Debian 12 that has only what the README names.
 #   tests/bare.sh [dev] [test] [lint]
 # `make dev` and `make test` run as an ordinary user, and `make lint` as root, on a copy of this checkout's files.
-# Rust and Go are this machine's toolchains, without its caches. Logs go to out/logs/bare-STEP.log.
+# Rust, Python and Go are this machine's toolchains, without its caches. Logs go to out/logs/bare-STEP.log.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ $# -gt 0 ] || set -- dev test lint
@@ -27,7 +27,7 @@ BUNDLE=/etc/ssl/certs/ca-certificates.crt
 
 # inside USER COMMAND: runs a shell command in the checkout, with the environment and limits of a new login.
 inside() {
-  local home=/root path=/opt/rust/bin:/usr/local/go/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin
+  local home=/root path=/opt/rust/bin:/opt/python/bin:/usr/local/go/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin
   [ "$1" = root ] || home=/home/$1
   prlimit --nofile=1024: chroot --userspec="$1:$1" "$system" /usr/bin/env -i HOME="$home" USER="$1" PATH="$path" \
     LANG=C.UTF-8 DEBIAN_FRONTEND=noninteractive NODE_EXTRA_CA_CERTS="$BUNDLE" PIP_CERT="$BUNDLE" \
@@ -39,6 +39,11 @@ install_packages() { inside root "apt-get install -qq --no-install-recommends $*
 lend() {
   mkdir -p "$system$2"
   mount --bind -o ro "$1" "$system$2"
+}
+
+# Debian 12's Python is too old. This machine's must be relocatable, as those of uv and conda-forge are.
+lend_python() {
+  [ -d "$system/opt/python" ] || lend "$(python3 -c 'import sys; print(sys.base_prefix)')" /opt/python
 }
 
 # refuses USER TARGET HINT: the target fails within seconds, and names the command that installs what is missing.
@@ -69,7 +74,7 @@ create() {
   lend "$(rustc --print sysroot)" /opt/rust
   refuses newcomer dev 'apt-get install gcc libc6-dev'
   install_packages gcc libc6-dev
-  refuses newcomer test 'apt-get install python3'
+  refuses newcomer test 'uv python install'
 }
 
 # Python is not installed yet, because `make dev` does not need it.
@@ -82,7 +87,7 @@ libraries() {
 }
 
 step_test() {
-  install_packages python3
+  lend_python
   touch "$system/tmp/begun"
   inside newcomer 'make test'
   # Only `operator` differs from the build of `make dev`, which leaves out its controllers.
@@ -92,6 +97,7 @@ step_test() {
 }
 
 step_lint() {
+  lend_python
   refuses root lint go.dev/dl
   lend "$(go env GOROOT)" /usr/local/go
   inside root 'make lint'

@@ -2,11 +2,12 @@
 # Checks the alerts: that they are rules, that each has a page and is tested by promtool, and that metrics are known.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+python=$(tests/python-tools.sh)/python
 alerts=charts/quorumail/files/alerts.yaml
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 promtool check rules "$alerts" >/dev/null
-python3 tests/alerts/run.py >"$scratch/out" 2>&1 || { cat "$scratch/out" >&2; exit 1; }
+"$python" tests/alerts/run.py >"$scratch/out" 2>&1 || { cat "$scratch/out" >&2; exit 1; }
 status=0
 wrong() { echo "$alerts: $*" >&2; status=1; }
 for alert in $(sed -n 's/^ *- alert: //p' "$alerts"); do
@@ -20,8 +21,8 @@ done
 for metric in $(grep -rohE '\bquorumail_[a-z_]*[a-z]\b' "$alerts" docs/runbooks docs/how-to | sort -u); do
   grep -q "^| \`$metric\`" docs/reference/metrics.md || wrong "$metric is no metric of docs/reference/metrics.md"
 done
-python3 tests/oncall/oncall.py --short >"$scratch/out" || { cat "$scratch/out" >&2; status=1; }
-python3 tests/dashboards.py || status=1
-python3 tests/metrics.py || status=1
+"$python" tests/oncall/oncall.py --short >"$scratch/out" || { cat "$scratch/out" >&2; status=1; }
+"$python" tests/dashboards.py || status=1
+"$python" tests/metrics.py || status=1
 [ $status = 0 ] && echo "alerts and dashboards: ok"
 exit $status

@@ -30,7 +30,7 @@ for wanted in 'matchNames: [mail]' 'release: prometheus' 'runbook_url: https://w
     exit 1
   fi
 done
-[ "${1:-}" = --write ] || python3 tests/confined_monitoring.py "$helm" "$kube"
+[ "${1:-}" = --write ] || "$(tests/python-tools.sh)/python" tests/confined_monitoring.py "$helm" "$kube"
 while read -r values wanted; do
   rules=$("$helm" template quorumail "$chart" --kube-version "$kube" --set "monitoring.prometheusRule=true,$values")
   if ! grep -qF "$wanted/BackupOverdue.md" <<<"$rules"; then

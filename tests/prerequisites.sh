@@ -72,10 +72,15 @@ writable() {
   done
 }
 
+# Most distributions have an older Python; uv installs one beside it, without root.
 python() {
-  python3 -c 'import imaplib, ssl, sys, unittest; sys.exit(sys.version_info < (3, 9))' 2>/dev/null ||
-    missing 'Python 3.9 or newer is needed, with its standard library. Install it with:' \
-      "$(install_command python3 python3 python)"
+  read -r needed <"$root/.python-version"
+  found=$(python3 -c 'import imaplib, platform, ssl, unittest; print(platform.python_version())' 2>/dev/null) || found=
+  if [ -n "$found" ] && is_at_least "$found" "$needed"; then return; fi
+  fetch="export PATH=\"\$HOME/.local/bin:\$PATH\" && uv python install --default $needed"
+  command -v uv >/dev/null || fetch="curl -LsSf https://astral.sh/uv/install.sh | sh && $fetch"
+  problem="Python $needed or newer is needed, with its standard library, but this machine has ${found:-none}."
+  missing "$problem Install it with:" "$fetch"
 }
 
 # Crate tests give each node an address of its own, and macOS has only 127.0.0.1.
@@ -91,13 +96,15 @@ clippy() {
     missing 'Clippy and rustfmt are needed. Install them with:' 'rustup component add clippy rustfmt'
 }
 
-# Go 1.21 and newer download the version that a go.mod asks for.
 golang() {
+  needed=$(sed -n 's/^go //p' "$root/tests/cluster/go.mod")
   found=$(go env GOVERSION 2>/dev/null | sed 's/^go//')
-  if [ -n "$found" ] && is_at_least "$found" 1.21; then return; fi
-  archive=go1.26.8.linux-$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/').tar.gz
-  missing "Go 1.21 or newer is needed, but this machine has ${found:-none}. Install it as root with:" \
-    "curl -fL https://go.dev/dl/$archive | tar -xz -C /usr/local && export PATH=/usr/local/go/bin:\$PATH"
+  if [ -n "$found" ] && is_at_least "$found" "$needed"; then return; fi
+  archive=go1.27.5.linux-$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/').tar.gz
+  # An archive unpacked over an older version gives a broken installation.
+  unpack="rm -rf /usr/local/go && curl -fL https://go.dev/dl/$archive | tar -xz -C /usr/local"
+  missing "Go $needed or newer is needed, but this machine has ${found:-none}. Install it as root with:" \
+    "$unpack && export PATH=/usr/local/go/bin:\$PATH"
 }
 
 debian_root() {

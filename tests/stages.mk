@@ -4,7 +4,7 @@ WITH_NODE = PATH="$$(tests/node.sh):$$PATH"
 
 .PHONY: lint
 lint: PACKAGES = $(LINT_PACKAGES)
-lint: lint-prerequisites packages lint-version $(DENY) $(RUFF) cluster-program ## Formatting, clippy, layers, licences, scripts, docs, chart
+lint: lint-prerequisites packages lint-version $(DENY) cluster-program ## Formatting, clippy, layers, licences, scripts, docs, chart
 	$(call say,Lint)
 	cargo fetch --locked
 	cargo fmt --all --check
@@ -21,7 +21,7 @@ lint: lint-prerequisites packages lint-version $(DENY) $(RUFF) cluster-program #
 
 .PHONY: lint-prerequisites
 lint-prerequisites:
-	@$(NEEDS) rust cc clippy go
+	@$(NEEDS) rust cc python clippy go
 
 # The other builds give libraries the features that the tests need. A release has only those of the programs.
 .PHONY: check-programs
@@ -50,7 +50,7 @@ unit: ## All crate tests; UNIT=NAME selects some
 unit-short: KINDS = plain system
 unit-system: KINDS = system
 unit-long: KINDS = long
-unit unit-short unit-system unit-long: PACKAGES = python3 isync util-linux
+unit unit-short unit-system unit-long: PACKAGES = isync util-linux
 unit unit-short unit-system unit-long: packages cluster-program
 	$(call say,Crate tests: $(or $(KINDS),all))
 	$(if $(filter unit-long,$@),,cd tests/cluster && CGO_ENABLED=0 go test .)
@@ -113,7 +113,7 @@ e2e-dev-webmail: SELECTED = $(WEBMAIL) -m long
 e2e-dev-long e2e-dev-webmail: E2E_WORKERS = 2
 e2e-dev-built e2e-dev-long: publishing-tools thunderbird
 $(E2E_DEV): EXTRAS = versitygw
-$(E2E_DEV): packages cluster axe-core node-tools python-tools
+$(E2E_DEV): packages cluster axe-core node-tools
 	$(call say,End-to-end tests without Kubernetes)
 	export QUORUMAIL_E2E=dev $(WITH_S3) $(WITH_NODE); \
 	$(call pytest,$(SELECTED) $(UPGRADE:%=--ignore=%) -n $(E2E_WORKERS) --dist loadfile)
@@ -208,7 +208,7 @@ disaster-check: packages
 
 # The short form is part of `make lint`. ONCALL takes further options (tests/oncall/oncall.py --help).
 .PHONY: oncall
-oncall: PACKAGES = python3 python3-yaml prometheus
+oncall: PACKAGES = prometheus
 oncall: packages ## A month of office mail and its incidents, replayed through the alert rules (ONCALL='--seed n')
 	$(call say,A month on call)
 	$(PYTHON) tests/oncall/oncall.py $(ONCALL)

@@ -1,11 +1,11 @@
 # What `make ci` and the other targets for root install; included by the Makefile. `make test` needs none of it.
 TOOLS  := $(HOME)/.cache/quorumail/tools
 DENY   := $(TOOLS)/bin/cargo-deny
-RUFF   := $(TOOLS)/bin/ruff
 COSIGN := $(TOOLS)/bin/cosign
 SYFT   := $(TOOLS)/bin/syft
-# Debian's own, because its packages hold the modules that the tests import.
-PYTHON := /usr/bin/python3
+# A target that runs these needs `python-tools`, or `packages`, which includes it.
+PYTHON := $(TOOLS)/python/bin/python
+RUFF   := $(TOOLS)/python/bin/ruff
 
 # Test tools to build besides the cluster: all, none, or some of certmanager,flux,prometheusoperator,versitygw.
 EXTRAS ?= all
@@ -20,21 +20,21 @@ cluster-program:
 	@mkdir -p $(OUT)
 	cd tests/cluster && CGO_ENABLED=0 go build -o $(OUT)/cluster .
 
-DEMO_PACKAGES := python3 python3-pytest python3-yaml binutils iproute2 iptables util-linux gcc libc6-dev
-PACKAGES := $(DEMO_PACKAGES) python3-pytest-xdist python3-venv python3-aiosmtpd python3-dkim python3-dnspython swaks \
+DEMO_PACKAGES := binutils iproute2 iptables util-linux gcc libc6-dev
+PACKAGES := $(DEMO_PACKAGES) swaks \
             libnet-ssleay-perl isync postfix dovecot-imapd prometheus lua5.1 libfaketime e2fsprogs xfsprogs shellcheck curl haproxy \
             rspamd clamav-daemon spamd opendkim opendkim-tools nsd unbound ldnsutils \
-            chromium chromium-driver python3-selenium fonts-liberation openssl zbar-tools \
+            chromium chromium-driver fonts-liberation openssl zbar-tools \
             dovecot-sieve offlineimap3 roundcube-core roundcube-sqlite3 roundcube-plugins php-cli \
             dovecot-lmtpd dovecot-managesieved slapd ldap-utils samba samba-ad-provision samba-dsdb-modules \
-            samba-vfs-modules winbind python3-cryptography poppler-utils git
-LINT_PACKAGES := python3 python3-pytest python3-yaml python3-venv shellcheck prometheus
+            samba-vfs-modules winbind poppler-utils git
+LINT_PACKAGES := shellcheck prometheus
 .PHONY: packages
-packages:
+packages: python-tools
 	@tests/packages.sh $(PACKAGES)
 
 .PHONY: tools
-tools: cluster axe-core node-tools python-tools $(DENY) $(RUFF)
+tools: cluster axe-core node-tools python-tools $(DENY)
 
 .PHONY: axe-core
 axe-core:
@@ -45,7 +45,7 @@ node-tools:
 	@tests/node-tools.sh >/dev/null
 
 .PHONY: python-tools
-python-tools: packages
+python-tools:
 	@tests/python-tools.sh >/dev/null
 
 # Compiling a tool takes minutes, so conda-forge's build is used where micromamba is installed.
@@ -80,10 +80,3 @@ publishing-tools: $(COSIGN) $(SYFT)
 .PHONY: thunderbird
 thunderbird:
 	@tests/packages.sh thunderbird
-
-$(RUFF): | packages
-	$(call say,Installing ruff (once))
-	mkdir -p $(@D)
-	$(PYTHON) -m venv $(TOOLS)/ruff
-	$(TOOLS)/ruff/bin/pip install --quiet ruff==0.16.9
-	ln -sf ../ruff/bin/ruff $@

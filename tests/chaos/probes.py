@@ -27,7 +27,7 @@ class Prober(clients.Session, clients.Sender):
     pause = 1.0
     timeout = availability.WAIT_LIMIT
 
-    def __init__(self, watch: "Watch", node: int, account: str) -> None:
+    def __init__(self, watch: Watch, node: int, account: str) -> None:
         # The name starts the tokens of its messages, which must be unique in a run.
         name = f"{availability.PROBER}-{watch.number}-{node}-{account}"
         super().__init__(watch.cluster, watch.history, name, 0, account)

@@ -1,6 +1,5 @@
 """A Dovecot of one's own on loopback: the server that people move in from, and one to compare with."""
 
-import crypt
 import imaplib
 import os
 import pwd
@@ -26,7 +25,7 @@ class Dovecot:
         user = pwd.getpwnam("nobody")
         os.chown(self.base / "mail", user.pw_uid, user.pw_gid)
         users = self.base / "users"
-        word = crypt.crypt(password, crypt.METHOD_SHA512)
+        word = subprocess.check_output(["openssl", "passwd", "-6", "-stdin"], input=password, text=True).strip()
         users.write_text("".join(f"{n}@{domain}:{{CRYPT}}{word}:{user.pw_uid}:{user.pw_gid}::{self.base}/mail/{n}::\n" for n in names))
         users.chmod(0o644)
         self.config = self.base / "dovecot.conf"

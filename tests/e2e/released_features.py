@@ -169,7 +169,7 @@ def comparable(value: Any, expected: Any) -> Any:
         shared = value.keys() & expected.keys()
         return {key: expected[key] if key in UNSTABLE else comparable(value[key], expected[key]) for key in shared}
     if isinstance(value, list) and isinstance(expected, list) and len(value) == len(expected):
-        return list(map(comparable, value, expected))
+        return list(map(comparable, value, expected, strict=True))
     return value
 
 

@@ -1,6 +1,6 @@
 """The office of `quorumail dev --sample`. Run as a script, it writes the README's screenshot and prints a drill:
 
-    make build packages && /usr/bin/python3 tests/e2e/sample_office.py
+    make build packages && "$(tests/python-tools.sh)/python" tests/e2e/sample_office.py
 """
 
 import contextlib

@@ -21,7 +21,7 @@ class SeparateNodes:
         self.directory = directory
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
-    def __enter__(self) -> "SeparateNodes":
+    def __enter__(self) -> SeparateNodes:
         self.start(*self.facts)
         return self
 

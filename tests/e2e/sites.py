@@ -1,6 +1,7 @@
 """Clusters of `quorumail dev` that share a bucket: primaries, standbys and recoveries."""
 
 import contextlib
+import ctypes
 import imaplib
 import json
 import os
@@ -30,6 +31,15 @@ ACCOUNTS = people(["alice", "bob"])
 COLD = {"after": "1s"}
 # Seconds for any one step, on a busy machine.
 TIMEOUT = 180
+SYS_PIDFD_OPEN = 434
+
+
+def pidfd_open(pid: int) -> int:
+    """Portable builds of Python, such as conda-forge's, lack `os.pidfd_open`."""
+    handle = ctypes.CDLL(None, use_errno=True).syscall(SYS_PIDFD_OPEN, pid, 0)
+    if handle < 0:
+        raise OSError(ctypes.get_errno(), f"cannot open process {pid}: {os.strerror(ctypes.get_errno())}")
+    return handle
 
 
 def source(bucket: Bucket) -> Json:
@@ -106,7 +116,7 @@ class Site(Dev):
         self.spec |= spec
         self.write("cluster.yaml", self.manifest())
 
-    def promote(self, **fields: Json) -> "Site":
+    def promote(self, **fields: Json) -> Site:
         self.change(standby=self.spec["standby"] | {"promote": True} | fields)
         return self
 
@@ -215,9 +225,10 @@ class Site(Dev):
     def destroy(self) -> None:
         """Kills all its processes with SIGKILL, and waits for their end."""
         mail.wait_for(lambda: len(self.nodes) == self.spec["nodes"], TIMEOUT, what="all nodes")
-        handles = [os.pidfd_open(node["pid"]) for node in self.nodes.values()]
-        for handle in handles:
-            signal.pidfd_send_signal(handle, signal.SIGKILL)
+        pids = [node["pid"] for node in self.nodes.values()]
+        handles = [pidfd_open(pid) for pid in pids]
+        for pid in pids:
+            os.kill(pid, signal.SIGKILL)
         self.process.kill()
         self.process.wait()
         for handle in handles:

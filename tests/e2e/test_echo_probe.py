@@ -8,11 +8,11 @@ import subprocess
 from types import SimpleNamespace
 
 import pytest
-from aiosmtpd.controller import Controller
 
 import mail
 from dev import BIN, Dev, people
 from postfix_server import free_port
+from smtp_server import Controller
 
 DSN = """\
 From: MAILER-DAEMON@far.example

@@ -10,7 +10,6 @@ import socket
 import subprocess
 
 import pytest
-from aiosmtpd.controller import Controller
 
 import dav
 import mail
@@ -18,6 +17,7 @@ from console import PASSWORD, documents, mailbox, manifest, passwords
 from dev import BIN, Dev
 from filters import Rspamd, points
 from mail_dns import Dns
+from smtp_server import Controller
 
 ANN, BOB, CARL, DORA, LAX = (f"{name}@example.org" for name in ["ann", "bob", "carl", "dora", "lax"])
 SAM, TINA = "sam@second.example", "tina@club.example"

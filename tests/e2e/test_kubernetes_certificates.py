@@ -86,7 +86,8 @@ class Issuer:
     def __init__(self, cluster, directory):
         self.cluster, self.directory, self.number = cluster, directory, 100
         self.key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"]
-        openssl("req", "-x509", *self.key, "-keyout", "ca.key", "-out", "ca.crt", "-days", "2", "-subj", "/CN=an authority", directory=directory)
+        openssl("req", "-x509", *self.key, "-keyout", "ca.key", "-out", "ca.crt", "-days", "2", "-subj", "/CN=an authority",
+                "-addext", "keyUsage=critical,keyCertSign", directory=directory)
         self.authority = (directory / "ca.crt").read_text()
 
     def certificate(self, name=SECRET):

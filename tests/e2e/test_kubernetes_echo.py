@@ -5,10 +5,10 @@ import re
 import urllib.request
 
 import pytest
-from aiosmtpd.controller import Controller
 
 import mail
 from postfix_server import free_port
+from smtp_server import Controller
 from test_echo_probe import Outside
 from test_kubernetes_operator import SYSTEM, as_list, holder, only_local, thing
 

@@ -12,7 +12,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from aiosmtpd.controller import Controller
+from smtp_server import Controller
 
 import kubernetes
 import mail

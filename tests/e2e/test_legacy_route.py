@@ -9,12 +9,12 @@ import ssl
 import subprocess
 
 import pytest
-from aiosmtpd.controller import Controller
 
 import mail
 from console import PASSWORD, documents, eventually, mailbox, manifest, passwords
 from dev import Dev
 from imap_wire import metric
+from smtp_server import Controller
 from test_domain_auth import Dns
 from test_password_reset import cli
 from test_remote import Postfix, Sink, free_port, sink

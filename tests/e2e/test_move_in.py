@@ -7,13 +7,13 @@ import ssl
 import subprocess
 
 import pytest
-from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 
 import haproxy
 import mail
 from dev import Dev
 from dovecot import Dovecot
+from smtp_server import Controller
 from test_import import imported
 from test_lists import resource
 from test_mail_log import event, log_text

@@ -14,11 +14,11 @@ import urllib.request
 from types import SimpleNamespace
 
 import pytest
-from aiosmtpd.controller import Controller
 
 import mail
 from dev import Dev, people
 from signed_dns import UNSIGNED, signed_dns
+from smtp_server import Controller
 from test_mail_log import events
 from test_relay import ALICE, PASSWORD, Relay, authenticate, resource
 from test_remote import Postfix, free_port

@@ -7,11 +7,11 @@ import subprocess
 import urllib.request
 
 import pytest
-from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 
 import mail
 from dev import BIN, Dev, people
+from smtp_server import Controller
 from test_domain_auth import records, verify_all
 from test_mail_log import events
 from test_remote import free_port

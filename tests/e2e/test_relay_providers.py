@@ -10,12 +10,12 @@ import smtplib
 from types import SimpleNamespace
 
 import pytest
-from aiosmtpd.controller import Controller
 
 import dav
 import mail
 from console import PASSWORD, documents, mailbox, manifest, passwords
 from dev import Dev
+from smtp_server import Controller
 from test_domain_auth import Dns
 from test_remote import free_port
 

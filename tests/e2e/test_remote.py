@@ -5,7 +5,7 @@ import socket
 import urllib.request
 
 import pytest
-from aiosmtpd.controller import Controller
+from smtp_server import Controller
 from aiosmtpd.smtp import SMTP
 
 import mail

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 SCRIPT = Path(__file__).resolve().parents[1] / "prerequisites.sh"
-COMPLETE = {"rustc": "echo rustc 1.200.0", "cargo": "", "cc": "cat >/dev/null", "python3": "", "go": "echo go1.26.8"}
+COMPLETE = {
+    "rustc": "echo rustc 1.200.0", "cargo": "", "cc": "cat >/dev/null", "python3": "echo 3.15.0", "go": "echo go1.27.0",
+}
 
 
 def check(directory, **changes):
@@ -31,12 +33,13 @@ def test_a_complete_machine_passes_in_silence(tmp_path):
 @pytest.mark.parametrize(("changes", "hints"), [
     ({"rustc": None, "cargo": None}, ["has none", "apt-get install curl", "sh.rustup.rs"]),
     ({"rustc": "echo rustc 1.63.0", "rustup": ""}, ["has 1.63.0", "rustup update"]),
-    ({"cc": "exit 1", "python3": None}, ["apt-get install gcc libc6-dev", "apt-get install python3"]),
+    ({"cc": "exit 1", "python3": None}, ["apt-get install gcc libc6-dev", "astral.sh/uv", "uv python install"]),
+    ({"python3": "echo 3.14.2", "uv": ""}, ["Python 3.15 or newer", "has 3.14.2", "uv python install --default 3.15"]),
     ({"cc": "echo 'stdio.h: No such file' >&2; exit 1"}, ["stdio.h: No such file", "apt-get install gcc"]),
     ({"mktemp": "exit 1"}, ["is full or not writable", "TMPDIR"]),
     ({"cc": None, "dnf": ""}, ["dnf install gcc"]),
     ({"cc": None, "uname": "echo Darwin"}, ["xcode-select --install"]),
-    ({"go": "echo go1.19.8"}, ["has 1.19.8", "go.dev/dl"]),
+    ({"go": "echo go1.26.8"}, ["Go 1.27 or newer", "has 1.26.8", "go.dev/dl"]),
 ])
 def test_all_that_is_missing_is_named_at_once(tmp_path, changes, hints):
     done = check(tmp_path, **changes)

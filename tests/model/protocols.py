@@ -7,7 +7,7 @@ import re
 import smtplib
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import jmap
 import mail
@@ -16,7 +16,6 @@ import portal
 import wire
 from checks import Violation
 
-T = TypeVar("T")
 Json = Any
 # Seconds. Longer than the product's own timeouts.
 REQUEST_TIMEOUT = 90
@@ -72,7 +71,7 @@ def outcome(request: Callable[[], object]) -> str:
     return "ok"
 
 
-def persist(subject: str, request: Callable[[], T], timeout: float = PROGRESS_TIMEOUT) -> T:
+def persist[T](subject: str, request: Callable[[], T], timeout: float = PROGRESS_TIMEOUT) -> T:
     """Repeats a read or an idempotent request until its outcome is known."""
     deadline, pause = time.monotonic() + timeout, 0.05
     while True:

@@ -17,7 +17,7 @@ from random import Random
 from checks import Stored
 from console import manifest
 from history import History
-from protocols import Denied, Json, Login, T, Unknown, classified, wait_while
+from protocols import Denied, Json, Login, Unknown, classified, wait_while
 from reference import NOWHERE, Account, Model
 from service import Service
 
@@ -25,7 +25,7 @@ from service import Service
 SCHEDULE_HORIZON = 3600
 
 
-def at_once(tasks: Iterable[Callable[[], T]]) -> list[T]:
+def at_once[T](tasks: Iterable[Callable[[], T]]) -> list[T]:
     """Runs tasks in threads. Ctrl-C does not wait for them."""
     pool = ThreadPoolExecutor(16)
     futures = [pool.submit(task) for task in tasks]

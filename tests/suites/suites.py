@@ -3,7 +3,7 @@
     tests/suites/suites.py SUITE...
 
 A stage is a make target. Its output is also in out/logs/STAGE.log. Like everything that `make test` runs, this needs
-only Python 3.9 and its standard library.
+only Python and its standard library.
 """
 
 from __future__ import annotations
