@@ -1,6 +1,6 @@
 # Builds the image from source, for the builder's architecture or the one given with --platform: `docker build .`
 # Dockerfile is a link to this file. Containerfile.prebuilt packs programs that are already compiled.
-ARG BUILD_IMAGE=rust:1.95-bookworm
+ARG BUILD_IMAGE=rust:1.100-bookworm
 
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /src

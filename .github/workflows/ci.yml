@@ -48,6 +48,8 @@ jobs:
           rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$rust" --profile minimal
           rustup default "$rust"
+      - uses: actions/setup-python@v5
+        with: {python-version-file: .python-version}
       - uses: Swatinem/rust-cache@v2
       - run: tests/welcome.sh
       - run: make journeys
