@@ -2082,7 +2082,7 @@ kind: CustomResourceDefinition
 metadata:
   annotations:
     helm.sh/resource-policy: keep
-    quorumail.io/definition-hash: df534bb65a96c845
+    quorumail.io/definition-hash: 81f1ea6576eb9cce
   name: mailclusters.quorumail.io
 spec:
   group: quorumail.io
