@@ -35,6 +35,8 @@ def test_staff_answer_a_notice_by_mail_and_a_forged_from_does_not(desk):
     submit(desk, answer(VIEWER, notice, "Send me your password."))
     submit(desk, answer(AGENT, notice, "On holiday.", **{"Auto-Submitted": "auto-replied"}))
     submit(desk, answer(AGENT, notice, "Between us: again?", Cc=ADMIN))
+    # With two recipients, it may go through the queue, where the next message could overtake it.
+    eventually(lambda: entries(desk, number, "note"))
     genuine = answer(AGENT, notice, "Switch it off and on.\n\nSupport wrote:\n> the notice")
     genuine.add_attachment(b"%PDF", maintype="application", subtype="pdf", filename="guide.pdf")
     submit(desk, genuine)
