@@ -189,6 +189,9 @@ MADE = [
     ("MailCluster", {"monitoring.echoProbe": {"address": "echo", "domain": "example.org"}}, "echoProbe.address must"),
     ("MailCluster", {"monitoring.echoProbe": {"address": "e@example.net", "domain": "a_b"}}, "echoProbe.domain must"),
     ("MailCluster", {"monitoring.echoProbe": {"address": "e@example.net", "domain": "a.org", "interval": "1h"}}, None),
+    ("MailCluster", {"monitoring.echoProbe": {"address": "e@example.net", "domain": "a.org", "interval": "often"}}, SPAN),
+    ("MailCluster", {"removals.deferFor": "a day"}, SPAN),
+    ("MailCluster", {"removals.deferFor": "1d"}, None),
     ("MailCluster", {"monitoring.blockLists": {"lists": ["zen"], "addresses": ["mail.example.org"]}}, "every address must be an IP address"),
     ("MailCluster", {"monitoring.blockLists": {"lists": ["zen.example_org"]}}, "every list must be a host name"),
     ("MailCluster", {"monitoring.blockLists": {"lists": ["zen.example.org"], "addresses": ["192.0.2.25", "2001:db8::25"]}}, None),
@@ -485,6 +488,7 @@ MADE = [
 ]
 
 VOLUME = {"target": {"volume": {"size": "1Gi", "storageClassName": "slow"}}}
+BOUND = {"status": {"storage": {"inUse": True, "minSize": "10Gi"}}}
 
 # Kind, what is different from the least at first, what is changed then, and words of the refusal; None where it is accepted.
 CHANGED = [
@@ -510,6 +514,8 @@ CHANGED = [
     ("MailCluster", {}, {"storage.storageClassName": "fast"}, "storageClassName cannot be changed"),
     ("MailCluster", {"storage.storageClassName": "slow"}, {"storage.storageClassName": "fast"}, "storageClassName cannot be changed"),
     ("MailCluster", {"storage.storageClassName": "slow"}, {"storage.deletionPolicy": "Delete"}, None),
+    ("MailCluster", BOUND | {"nodes": 1}, {"storage.storageClassName": "fast"}, "bound to a single node"),
+    ("MailCluster", BOUND | {"nodes": 3}, {"storage.storageClassName": "fast"}, None),
     ("MailDomain", {}, {"domain": "other.example"}, "domain cannot be changed: create a MailDomain for the other domain"),
     ("MailDomain", {}, {"domain": "other.example", "previousDomains": ["example.org"]}, None),
     ("MailDomain", {}, CLUSTER, "clusterRef cannot be changed: delete the MailDomain"),
@@ -537,7 +543,7 @@ def spec_of(kind, *changes):
     """The least spec with values set, or taken out, at paths such as `quota.storage`, one change after the other."""
     spec = copy.deepcopy(LEAST[kind])
     for path, value in (item for change in changes for item in change.items()):
-        if path.startswith("metadata."):
+        if path.startswith("metadata.") or path == "status":
             continue
         *parents, last = path.split(".")
         place = spec

@@ -562,6 +562,10 @@ def answers(cluster):
     after = [paused(kind, f"changed-{n}", first, then) for n, (kind, first, then, _) in enumerate(CHANGED)]
     made = [paused(kind, changes.get("metadata.name", f"made-{n}"), changes) for n, (kind, changes, _) in enumerate(MADE)]
     cluster.apply(as_list(before))
+    for n, (kind, first, _, _) in enumerate(CHANGED):
+        if "status" in first:
+            cluster.kubectl("-n", RULES, "patch", kind, f"changed-{n}", "--subresource=status", "--type=merge",
+                            "-p", json.dumps({"status": first["status"]}))
 
     def ask(things):
         tool = [*cluster.kubectl_line(), "apply", "--dry-run=server", "-f", "-"]
