@@ -5,7 +5,7 @@ DIST_BIN      ?= $(CARGO_TARGET_DIR)/dist
 DIST_NAME      = quorumail-$(VERSION)-$(shell rustc --print host-tuple)
 DIST_ROOT      = $(OUT)/dist-root/$(DIST_NAME)
 # It must know the rustdoc JSON format of the installed Rust.
-SEMVER_VERSION = 0.51.0
+SEMVER_VERSION = 0.52.0
 SEMVER         = $(TOOLS)/cargo-semver-checks-$(SEMVER_VERSION)/bin/cargo-semver-checks
 
 # Only the mailnode gains enough from the `dist` profile to justify its build time.
