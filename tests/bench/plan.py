@@ -32,7 +32,7 @@ def main() -> None:
         cases = {
             "offline": (base, False, 0, 0),
             "1 % replaced": (mailboxes(range(shift, count + shift)), True, 0, 2 * shift),
-            "all removed": (DOMAIN, True, 0, count),
+            "all removed": (DOMAIN, True, 1, count),
             "all resources renamed": (mailboxes(range(count), name="person"), True, 0, count),
             "all with a mistyped target": (mailboxes(range(count), forward="usre"), False, count, 0),
         }
