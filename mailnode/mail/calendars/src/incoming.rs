@@ -67,7 +67,8 @@ pub fn parse(text: &str) -> Option<Component> {
 pub(crate) fn extract(message: &[u8]) -> Option<Component> {
     let parsed = MessageParser::default().parse(message)?;
     let calendars = parsed.root().parts().filter(|part| part.is_content_type("text", "calendar"));
-    let mut calendars = calendars.take(2).filter_map(|part| parse(&quorumail_ical::decode(&part.decoded())));
+    let mut calendars =
+        calendars.take(2).filter_map(|part| parse(&quorumail_ical::decode(part.text()?.as_bytes())));
     calendars.find(|calendar| METHODS.iter().any(|method| calendar.has("METHOD", method)))
 }
 
@@ -544,5 +545,13 @@ mod tests {
         let attached =
             format!("Content-Type: message/rfc822\n\nFrom: ben@example.org\n{}", calendar_part("CANCEL"));
         assert_eq!(method_found(&attached), None);
+    }
+
+    #[test]
+    fn an_invitation_is_read_in_the_charset_of_its_label() {
+        let message = b"Content-Type: text/calendar; charset=iso-8859-2\r\n\r\nBEGIN:VCALENDAR\r\nVERSION:2.0\r\n\
+            METHOD:REQUEST\r\nX-WR-CALNAME:\xa3\xf3d\xbc\r\nBEGIN:VEVENT\r\nUID:1\r\nDTSTART:20270101T100000Z\r\n\
+            END:VEVENT\r\nEND:VCALENDAR\r\n";
+        assert!(extract(message).unwrap().has("X-WR-CALNAME", "Łódź"));
     }
 }

@@ -68,9 +68,10 @@ pub(crate) fn digest(message: &[u8]) -> Digest {
     }
     for part in parsed.root().parts() {
         hasher.update(b"\0").update(part.attachment_name().unwrap_or_default().as_bytes()).update(b"\0");
-        // Text is compared in UTF-8. The content of a multipart is its boundaries and its parts.
-        let text = part.is_text().then(|| part.text()).flatten();
-        let octets = if text.is_some() || part.is_multipart() { Cow::default() } else { part.decoded() };
+        // Text is compared in UTF-8. A multipart counts by its parts, or by its content if it has none.
+        let text = part.text();
+        let octets =
+            if text.is_some() || part.children().next().is_some() { Cow::default() } else { part.decoded() };
         let content = text.as_deref().map_or(&*octets, str::as_bytes);
         for line in content.trim_ascii_end().split(|byte| *byte == b'\n') {
             let unquoted = &line[line.iter().take_while(|byte| **byte == b'>').count()..];
@@ -223,6 +224,8 @@ mod tests {
         );
         assert_ne!(plain, digest(b"To: b@c\r\n\r\nhost B\r\nFrom here\r\n"));
         assert_ne!(plain, digest(b"To: d@c\r\n\r\nhost A\r\nFrom here\r\n"));
+        let broken = |text| format!("Content-Type: multipart/mixed; boundary=b\r\n\r\n{text}\r\n--b--\r\n");
+        assert_ne!(digest(broken("host A").as_bytes()), digest(broken("host B").as_bytes()));
     }
 
     #[test]
