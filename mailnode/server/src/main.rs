@@ -54,7 +54,6 @@ fn main() -> ExitCode {
     }
     let arguments = Arguments::parse();
     quorumail_logging::start("info,openraft=warn");
-    // Fails only when it is installed already.
     quorumail_listener::tls::install_provider();
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,

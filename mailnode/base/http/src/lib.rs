@@ -16,7 +16,7 @@ pub const VERSIONED_USER_AGENT: &str = concat!("quorumail/", env!("CARGO_PKG_VER
 
 /// A client that follows no redirects, trusts the system's authorities and uses the environment's proxy.
 pub fn builder() -> ClientBuilder {
-    // reqwest needs a TLS provider even for plain HTTP. This fails only if one is installed already.
+    // reqwest needs a TLS provider even for plain HTTP.
     quorumail_listener::tls::install_provider();
     Client::builder().user_agent("Quorumail").redirect(redirect::Policy::none())
 }

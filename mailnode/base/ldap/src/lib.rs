@@ -83,7 +83,6 @@ impl Server {
     }
 
     fn settings(&self) -> Result<LdapConnSettings, String> {
-        // Fails only if a provider is installed already.
         quorumail_listener::tls::install_provider();
         let settings = LdapConnSettings::new().set_starttls(self.start_tls);
         let Some(ca) = &self.ca else { return Ok(settings) };
