@@ -6,6 +6,7 @@ mod filters;
 pub mod hibernation;
 pub mod limits;
 pub mod monitoring;
+pub mod organisation;
 pub mod outbound_limits;
 pub mod pods;
 pub mod predecessor;

@@ -63,6 +63,11 @@ pub struct MailClusterSpecExtension {
     /// What becomes of the mail for a removed address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removals: Option<super::removals::Removals>,
+
+    /// The name, logo and links on users' pages, and the default language of the service's mail. A change triggers a
+    /// rolling update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub organisation: Option<super::organisation::Organisation>,
 }
 
 impl MailClusterSpecExtension {

@@ -24,6 +24,7 @@ pub mod keep;
 pub mod list_digests;
 pub mod list_entries;
 mod lists;
+pub mod locales;
 mod mailbox;
 pub mod mailbox_data;
 pub mod mailbox_policies;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
+use quorumail_access::locale;
 use quorumail_access::{
     groups::{self, CommandFailure, Groups},
     signer::Signer,
@@ -399,7 +400,8 @@ async fn report(
         recipients: &recipients,
         original: &without_assessment(&original),
     };
-    let body = report.to_message_with(quorumail_message::Action::Failed, &entry.parameters);
+    let locale = locale::of_sender(groups, to).await;
+    let body = report.to_message_in(&locale, quorumail_message::Action::Failed, &entry.parameters);
     let body = signer.signed_report(&groups.directory(), hostname, body, now).await;
     let directory = groups.directory();
     let recipient = |address: &Address, class: QueueClass| QueueRecipient {

@@ -8,6 +8,7 @@ use axum::{
     response::Response,
 };
 use quorumail_access::{mailbox::ListArchive, read_scope};
+use quorumail_locale::Organisation;
 use quorumail_session::User;
 use quorumail_store::{MailboxRecord, Rights};
 use serde_json::{Value, json};
@@ -105,8 +106,19 @@ fn capabilities(jmap: &Jmap) -> Value {
         SUBMISSION: {},
         VACATION: {},
         QUOTA: {},
-        WEBMAIL: {"hostname": jmap.hostname.as_str(), "helpUrl": "/help/", "accountUrl": "/account/"},
+        WEBMAIL: {
+            "hostname": jmap.hostname.as_str(),
+            "helpUrl": "/help/",
+            "accountUrl": "/account/",
+            "organisation": organisation(),
+        },
     })
+}
+
+/// What webmail shows of `spec.organisation`.
+fn organisation() -> Value {
+    let Organisation { name, logo, links, .. } = Organisation::of_node();
+    json!({"name": name, "logoUrl": logo.as_ref().map(|_| "/account/logo"), "links": links})
 }
 
 /// A shared account is never read-only as a whole: the user can subscribe to its folders and order them.

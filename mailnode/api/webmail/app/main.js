@@ -18,6 +18,7 @@ import { App, Starting, loginUrl } from "./views/app.js";
 
 /** Reminders start once the mail has been loaded. */
 const REMINDER_DELAY_MS = 10_000;
+const MAX_STORED_LANGUAGES = 8;
 
 const root = /** @type {HTMLElement} */ (document.getElementById("app"));
 
@@ -60,7 +61,10 @@ function stayUpToDate() {
   loadNewAccounts();
   session.subscribe(loadNewAccounts);
   const browserTimeZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
-  if (browserTimeZone !== settings.value.browserTimeZone) updateSettings({ browserTimeZone }).catch(console.warn);
+  const browserLanguages = navigator.languages.slice(0, MAX_STORED_LANGUAGES).join();
+  if (browserTimeZone !== settings.value.browserTimeZone || browserLanguages !== settings.value.browserLanguages) {
+    updateSettings({ browserTimeZone, browserLanguages }).catch(console.warn);
+  }
   if (recall("notified") === ownAccountId()) {
     import("./jmap/subscription.js").then(({ subscribe }) => subscribe()).catch(console.warn);
   }

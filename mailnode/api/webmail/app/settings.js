@@ -15,6 +15,7 @@ import { Store } from "./store.js";
  * @property {string} language empty for that of the browser
  * @property {string} timeZone empty for that of the browser
  * @property {string} browserTimeZone at the last visit, for the account pages, which cannot find it out
+ * @property {string} browserLanguages at the last visit, separated by commas, for the service's mail
  * @property {number} undoSendSeconds 0 sends at once
  * @property {{keyword: string, name?: string, color?: string}[]} labels in the order in which they are listed
  * @property {string[]} imageSenders addresses whose remote images load without a question
@@ -24,7 +25,7 @@ import { Store } from "./store.js";
 const DEFAULTS = {
   theme: "system", conversations: true, shortcuts: true, openNext: true, plainText: false, language: "", timeZone: "",
   browserTimeZone: "UTC", undoSendSeconds: 10, imageSenders: [], mailReminders: false, compactList: false,
-  labels: [1, 2, 3, 4, 5].map((number) => ({ keyword: `$label${number}` })),
+  browserLanguages: "", labels: [1, 2, 3, 4, 5].map((number) => ({ keyword: `$label${number}` })),
 };
 
 export const settings = new Store(DEFAULTS);

@@ -23,15 +23,23 @@ const MIME_OVERHEAD: usize = 1024;
 pub struct Message(Vec<u8>);
 
 impl Message {
-    /// An automatic message from the postmaster that is stored directly in a mailbox. `name` consists of ASCII letters
-    /// and spaces.
-    pub fn notice(name: &'static str, host: impl Display, to: impl Display, id: impl Display) -> Self {
+    /// An automatic message from the postmaster that is stored directly in a mailbox.
+    pub fn notice(name: &str, host: impl Display, to: impl Display, id: impl Display) -> Self {
         Self::default()
             .field("Return-Path", "<>")
-            .field("From", format!("{name} <postmaster@{host}>"))
+            .sent_by_service(name, format!("postmaster@{host}"))
             .to([to])
             .message_id(format!("{id}@{host}"))
             .auto_generated()
+    }
+
+    /// Like [`from`](Self::from), but a name of plain words is not quoted.
+    pub fn sent_by_service(self, name: &str, address: impl Display) -> Self {
+        if name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b' ') {
+            self.field("From", format!("{name} <{address}>"))
+        } else {
+            self.from(name, address)
+        }
     }
 
     /// The author. `name` may be empty.

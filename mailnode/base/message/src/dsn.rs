@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use quorumail_compose::{Message, Part};
+use quorumail_locale::{Locale, translate};
 
 use crate::{
     Address, Domain, MailParameters, Returned, TlsOption,
@@ -100,6 +101,8 @@ pub struct Report<'a> {
 /// How one report is written.
 #[derive(Clone, Copy)]
 struct Form<'a> {
+    /// Of the subject and the first part.
+    locale: &'a Locale,
     action: Action,
     parameters: &'a MailParameters,
     /// Whether the body of the original is returned.
@@ -122,11 +125,16 @@ impl Report<'_> {
 
     /// The report as a message with CRLF lines. `parameters` are those of the original.
     pub fn to_message_with(&self, action: Action, parameters: &MailParameters) -> Bytes {
+        self.to_message_in(&Locale::default(), action, parameters)
+    }
+
+    /// The same, with the subject and the explanation in a user's language. What programs read stays as it is.
+    pub fn to_message_in(&self, locale: &Locale, action: Action, parameters: &MailParameters) -> Bytes {
         let is_whole = action == Action::Failed && (self.was_forwarded() || self.returns_body(parameters));
         let is_global = parameters.smtputf8
             && !(headers::header_section(self.original).is_ascii()
                 && self.recipients.iter().all(|recipient| recipient.address.local().is_ascii()));
-        let form = Form { action, parameters, is_whole, is_global };
+        let form = Form { locale, action, parameters, is_whole, is_global };
         let returned: Cow<'_, [u8]> =
             if is_whole { self.original.into() } else { returned_headers(self.original).into() };
         let kind = match (is_whole, is_global) {
@@ -139,7 +147,7 @@ impl Report<'_> {
         self.write_text(&mut text, form);
         self.write_status(&mut status, form);
         let parts = [
-            Part::text(&text),
+            Part::text(&locale.marked(&text)),
             Part::verbatim(&format!("message/{}", form.status_type()), status.as_bytes()),
             Part::verbatim(kind, returned),
         ];
@@ -164,17 +172,21 @@ impl Report<'_> {
     fn header(&self, form: Form<'_>) -> Message {
         let host = self.reporting_mta;
         let id: String = self.id.chars().filter(char::is_ascii_alphanumeric).collect();
-        let what = if self.was_forwarded() { "A forwarded" } else { "Your" };
-        let event = match form.action {
-            Action::Failed => "could not be delivered",
-            Action::Delayed { .. } => "is delayed",
-            Action::Delivered => "was delivered",
-            Action::Relayed => "was relayed",
+        let locale = form.locale;
+        let subject = match (form.action, self.was_forwarded()) {
+            (Action::Failed, false) => translate!(locale, "Your message could not be delivered"),
+            (Action::Delayed { .. }, false) => translate!(locale, "Your message is delayed"),
+            (Action::Delivered, false) => translate!(locale, "Your message was delivered"),
+            (Action::Relayed, false) => translate!(locale, "Your message was relayed"),
+            (Action::Failed, true) => translate!(locale, "A forwarded message could not be delivered"),
+            (Action::Delayed { .. }, true) => translate!(locale, "A forwarded message is delayed"),
+            (Action::Delivered, true) => translate!(locale, "A forwarded message was delivered"),
+            (Action::Relayed, true) => translate!(locale, "A forwarded message was relayed"),
         };
         let mut header = Message::default()
             .field("From", format!("Mail Delivery System <MAILER-DAEMON@{host}>"))
             .to([self.to])
-            .subject(format!("{what} message {event}"))
+            .subject(subject)
             .message_id(format!("{id}@{host}"));
         if let Some(original) = self.original_message_id() {
             header = header.field("References", original);
@@ -196,38 +208,53 @@ impl Report<'_> {
     }
 
     fn write_text(&self, out: &mut String, form: Form<'_>) {
-        line(out, &format!("This is the mail system at {}.", self.reporting_mta));
-        line(out, "");
-        match form.action {
-            Action::Failed if self.was_forwarded() => {
-                line(out, "A message that your mailbox forwards could not be delivered to the recipients");
-                line(out, "below. No further attempts will be made. The message is attached.");
-            }
-            Action::Failed => {
-                let attached =
-                    if form.is_whole { "Your message is" } else { "The headers of your message are" };
-                line(out, "Your message could not be delivered to the recipients below. No further");
-                line(out, &format!("attempts will be made. {attached} attached."));
-            }
-            Action::Delayed { until_millis } => {
-                line(out, "Your message has not been delivered to the recipients below yet. This is");
-                line(out, "only a warning: you do not need to send it again. Delivery will be retried");
-                line(out, &format!("until {}.", rfc5322_date(until_millis)));
-            }
-            Action::Delivered => line(out, "Your message was delivered to the recipients below."),
-            Action::Relayed => {
-                line(out, "Your message was passed to the next mail server for the recipients below.");
-                line(out, "That server does not confirm deliveries, but may still report a failure.");
-            }
-        }
+        let locale = form.locale;
+        let explanation = match form.action {
+            Action::Failed if self.was_forwarded() => translate!(
+                locale,
+                "A message that your mailbox forwards could not be delivered to the recipients\n\
+                 below. No further attempts will be made. The message is attached."
+            ),
+            Action::Failed if form.is_whole => translate!(
+                locale,
+                "Your message could not be delivered to the recipients below. No further\n\
+                 attempts will be made. Your message is attached."
+            ),
+            Action::Failed => translate!(
+                locale,
+                "Your message could not be delivered to the recipients below. No further\n\
+                 attempts will be made. The headers of your message are attached."
+            ),
+            Action::Delayed { until_millis } => translate!(
+                locale,
+                "Your message has not been delivered to the recipients below yet. This is\n\
+                 only a warning: you do not need to send it again. Delivery will be retried\n\
+                 until {time}.",
+                time = locale.time(until_millis)
+            ),
+            Action::Delivered => translate!(locale, "Your message was delivered to the recipients below."),
+            Action::Relayed => translate!(
+                locale,
+                "Your message was passed to the next mail server for the recipients below.\n\
+                 That server does not confirm deliveries, but may still report a failure."
+            ),
+        };
+        let host = self.reporting_mta;
+        line(
+            out,
+            &translate!(locale, "This is the mail system at {host}.\n\n{explanation}", host, explanation),
+        );
         for recipient in self.recipients {
             line(out, "");
             line(out, &format!("<{}>:", recipient.address));
             if form.action == Action::Failed && recipient.status.class == 4 {
-                line(out, "    Delivery failed after repeated attempts. The last error was:");
+                line(
+                    out,
+                    &translate!(locale, "    Delivery failed after repeated attempts. The last error was:"),
+                );
             }
             if let Some(host) = &recipient.remote_mta {
-                line(out, &format!("    The host {} said:", plain(host)));
+                line(out, &translate!(locale, "    The host {host} said:", host = plain(host)));
             }
             let diagnostic = recipient.unicode_reason().unwrap_or_else(|| plain(&recipient.diagnostic));
             folded(out, "    ", &diagnostic, "    ");

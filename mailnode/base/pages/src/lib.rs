@@ -9,6 +9,7 @@ pub mod cookie;
 pub mod csrf;
 pub mod deferred;
 pub mod form;
+pub mod localisation;
 pub mod menu;
 pub mod metrics;
 pub mod response;

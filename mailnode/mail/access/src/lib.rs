@@ -14,6 +14,7 @@ pub mod empty_volumes;
 mod generated;
 pub mod groups;
 pub mod identities;
+pub mod locale;
 mod login_cache;
 mod login_recorder;
 pub mod mail_settings;

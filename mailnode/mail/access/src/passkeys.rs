@@ -6,6 +6,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use bytes::Bytes;
+use quorumail_locale::{Locale, translate};
 use quorumail_passkey::{Answer, Ceremony};
 use quorumail_store::{
     MAX_PASSKEYS, MailboxId, Operation, PASSKEYS_LEVEL, Passkey, PasskeyChange, Refusal, SecretHash,
@@ -15,6 +16,7 @@ use quorumail_store::{
 use crate::{
     credential::Credential,
     groups::{self, CommandFailure, DIRECTORY, Groups},
+    locale,
     password_change::Passwords,
     security::{self, MAX_NAME_LENGTH, SecurityError},
 };
@@ -168,17 +170,28 @@ impl Passwords {
         (passkey.number, passkey.name, passkey.site) = (answer.serial(), name.to_owned(), answer.site());
         (passkey.id, passkey.key) = (Bytes::from(new.id), Bytes::from(new.key));
         (passkey.counter, passkey.created) = (new.counter, groups::now());
-        let mut text = format!("Its name is \"{name}\", and it works at {}.", passkey.site);
+        let locale = locale::of_mailbox(&self.groups, &user.record).await;
+        let mut consequence =
+            translate!(locale, "Its name is \"{name}\", and it works at {site}.", name, site = passkey.site);
         let first = user.totp().is_none().then(|| security::new_factor(Totp::keyless(rand::random()), 0));
         let (codes, turn_on) = first.unzip();
         if turn_on.is_some() {
-            text +=
-                "\r\nTwo-step verification is now on, so each of your mail programs needs an app password.";
+            consequence += &translate!(
+                locale,
+                "\nTwo-step verification is now on, so each of your mail programs needs an app password."
+            );
         }
         let change = PasskeyChange::Add { passkey, turn_on, password_hash: user.hash().to_owned() };
         let committed = commit(&self.groups, user.record.id, session, change).await;
         committed.map_err(|failure| refused(failure, PasskeyError::Refused))?;
-        self.announce(&user.record, client, session.is_none(), "A passkey was added", &text).await;
+        let subject = |locale: &Locale| translate!(locale, "A passkey was added");
+        self.announce(
+            &user.record,
+            client,
+            session.is_none(),
+            security::Announcement { locale, subject, consequence },
+        )
+        .await;
         Ok(codes.unwrap_or_default())
     }
 
@@ -193,10 +206,23 @@ impl Passwords {
         let stored = self.groups.directory().passkeys(user.record.id);
         let passkey =
             stored.passkeys.iter().find(|each| each.number == number).ok_or(SecurityError::Outdated)?;
+        let locale = locale::of_mailbox(&self.groups, &user.record).await;
         let committed = commit(&self.groups, user.record.id, session, PasskeyChange::Remove(number)).await;
         committed.map_err(|failure| refused(failure, PasskeyError::OnlyFactor))?;
-        let text = format!("\"{}\" no longer works at {}.", passkey.name, passkey.site);
-        self.announce(&user.record, client, session.is_none(), "A passkey was removed", &text).await;
+        let consequence = translate!(
+            locale,
+            "\"{name}\" no longer works at {site}.",
+            name = passkey.name,
+            site = passkey.site
+        );
+        let subject = |locale: &Locale| translate!(locale, "A passkey was removed");
+        self.announce(
+            &user.record,
+            client,
+            session.is_none(),
+            security::Announcement { locale, subject, consequence },
+        )
+        .await;
         Ok(passkey.name.clone())
     }
 }

@@ -8,7 +8,8 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use quorumail_compose::{Message, Part};
 use quorumail_events::{Generated, Stored};
-use quorumail_message::{Address, Domain, rfc5322_date};
+use quorumail_locale::{Locale, translate};
+use quorumail_message::{Address, Domain};
 use quorumail_password::normalize;
 use quorumail_store::{
     CommandId, Flags, GROUPS_LEVEL, MailboxRecord, Op, PasswordChange, PasswordOverride, QueueId, Quota,
@@ -19,6 +20,7 @@ use crate::{
     auth::{Authenticator, CodeError, Failure, Service},
     credential::{Credential, normalize_one_time},
     groups::{self, CommandFailure, DIRECTORY, Groups, INBOX},
+    locale,
     throttle::Throttle,
 };
 
@@ -148,7 +150,7 @@ impl Passwords {
         drop(self.changes.attempt(client, &key, Duration::ZERO).await.ok_or(ChangeError::Throttled)?);
         // Conditional, so that a one-time password works once and a reset is not undone with the old password.
         let change = PasswordChange::Replace(login.hash().to_owned());
-        let id = rand::random();
+        let (id, locale) = (rand::random(), locale::of_mailbox(&self.groups, &login.record).await);
         if !is_external(&login) {
             strength?;
             // An older node compares a password only as it is typed.
@@ -163,21 +165,28 @@ impl Passwords {
             return Err(ChangeError::Unavailable(KEPT_IN_DIRECTORY.to_owned()));
         }
         let advice = if login.security.as_ref().is_some_and(|security| !security.app_passwords.is_empty()) {
-            "Your app passwords still work. Revoke any that you do not recognise\r\n\
-             on the security page of your account."
+            translate!(
+                locale,
+                "Your app passwords still work. Revoke any that you do not recognise\n\
+                 on the security page of your account."
+            )
         } else if login.totp().is_some() {
-            "Mail programs need an app password from the security page of your account."
+            translate!(locale, "Mail programs need an app password from the security page of your account.")
         } else {
-            "Enter the new password in each of your mail programs."
+            translate!(locale, "Enter the new password in each of your mail programs.")
         };
-        let text = format!(
-            "The password of your mailbox {} was changed on the account page\r\n\
-             from the address {client}.\r\n\r\n\
-             {advice}\r\n\r\n\
-             If you did not change it, contact your mail administrator at once.\r\n",
-            login.record.address,
+        let text = translate!(
+            locale,
+            "The password of your mailbox {address} was changed on the account page\n\
+             from the address {client}.\n\n\
+             {advice}\n\n\
+             If you did not change it, contact your mail administrator at once.\n",
+            address = login.record.address,
+            client,
+            advice,
         );
-        self.notify(&login.record, id, "Your password was changed", &text, None).await;
+        let subject = translate!(locale, "Your password was changed");
+        self.notify_in(&locale, &login.record, id, (&subject, &text), None).await;
         Ok(())
     }
 
@@ -190,29 +199,48 @@ impl Passwords {
         if password.len() < MIN_LENGTH {
             return Err(Weakness::TooShort.into());
         }
+        let locale = locale::of_mailbox(&self.groups, &record).await;
         self.set(&record, &password, Some(reset.expires), PasswordChange::Reset, reset.id).await?;
         // After the reset, so that the old password never opens the mailbox alone.
-        let second_factor = if reset.turn_off_totp && self.turn_off_totp(&record, reset.id).await? {
-            "Two-step verification was turned off too. Turn it on again\r\n\
-             on the security page of your account.\r\n\r\n"
-        } else {
-            ""
+        let was_turned_off = reset.turn_off_totp && self.turn_off_totp(&record, reset.id).await?;
+        let address = &record.address;
+        let mut text = match reset.contact {
+            Some(_) => translate!(
+                locale,
+                "The password of your mailbox {address} was reset by the support desk.",
+                address
+            ),
+            None => translate!(
+                locale,
+                "The password of your mailbox {address} was reset by an administrator.",
+                address
+            ),
         };
-        let (by, contact) = match reset.contact {
-            Some(contact) => ("the support desk", contact.to_string()),
-            None => ("an administrator", "your mail administrator".to_owned()),
-        };
-        let text = format!(
-            "The password of your mailbox {} was reset by {by}.\r\n\
-             The old password and any app passwords no longer work,\r\n\
-             and your mail programs were disconnected.\r\n\r\n\
-             The one-time password that was issued is only good for choosing a new password,\r\n\
-             until {}.\r\n\r\n\
-             {second_factor}If you did not ask for this, contact {contact} at once.\r\n",
-            record.address,
-            rfc5322_date(reset.expires.0),
+        text += &translate!(
+            locale,
+            "\nThe old password and any app passwords no longer work,\n\
+             and your mail programs were disconnected.\n\n\
+             The one-time password that was issued is only good for choosing a new password,\n\
+             until {time}.\n\n",
+            time = locale.time(reset.expires.0),
         );
-        Ok(self.notify(&record, reset.id, "Your password was reset", &text, reset.contact).await)
+        if was_turned_off {
+            text += &translate!(
+                locale,
+                "Two-step verification was turned off too. Turn it on again\n\
+                 on the security page of your account.\n\n"
+            );
+        }
+        text += &match reset.contact {
+            Some(contact) => {
+                translate!(locale, "If you did not ask for this, contact {contact} at once.\n", contact)
+            }
+            None => {
+                translate!(locale, "If you did not ask for this, contact your mail administrator at once.\n")
+            }
+        };
+        let subject = translate!(locale, "Your password was reset");
+        Ok(self.notify_in(&locale, &record, reset.id, (&subject, &text), reset.contact).await)
     }
 
     /// Returns whether it was on.
@@ -281,11 +309,25 @@ impl Passwords {
         text: &str,
         reply_to: Option<&Address>,
     ) -> bool {
+        self.notify_in(&Locale::default(), record, id, (subject, text), reply_to).await
+    }
+
+    /// [`notify`](Self::notify) for a notice that is written in `locale`. Read that before the change that is reported,
+    /// so that a client cannot avoid the notice by disconnecting meanwhile.
+    pub async fn notify_in(
+        &self,
+        locale: &Locale,
+        record: &MailboxRecord,
+        id: u128,
+        (subject, text): (&str, &str),
+        reply_to: Option<&Address>,
+    ) -> bool {
         let (host, now, message_id) = (&self.hostname, groups::now(), QueueId(id));
-        let message = Message::notice("Mail account", host, &record.address, message_id)
+        let sender = locale::sender_name(translate!(locale, "Mail account"));
+        let message = Message::notice(&sender, host, &record.address, message_id)
             .addresses("Reply-To", reply_to)
             .subject(subject)
-            .finish(now.0, Part::text(text));
+            .finish(now.0, Part::text(&locale.marked(text)));
         let raised = |limit: u64, by: u64| if limit == 0 { 0 } else { limit.saturating_add(by) };
         let op = Op::Append {
             mailbox: record.id,

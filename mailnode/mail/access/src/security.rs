@@ -5,6 +5,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use bytes::Bytes;
+use quorumail_locale::{Locale, translate};
 use quorumail_store::{
     AppPassword, MAX_APP_PASSWORDS, MAX_RECOVERY_CODES, MailboxId, MailboxRecord, Op, Refusal, SecretHash,
     SecurityChange, TAGGED_LEVEL, Timestamp, Totp,
@@ -13,6 +14,7 @@ use quorumail_store::{
 use crate::{
     generated::{APP_PASSWORD, RECOVERY_CODE},
     groups::{self, CommandFailure, DIRECTORY, Groups},
+    locale,
     password_change::Passwords,
     sealing,
     totp::TotpKey,
@@ -96,28 +98,43 @@ impl Passwords {
         let last_step = key.step_of(code, groups::now()).ok_or(SecurityError::WrongCode)?;
         let (shown, totp) = new_factor(key.0, last_step);
         let was_on = self.groups.directory().security(by.account.id).is_some_and(|old| old.totp.is_some());
-        let (subject, text) = if was_on {
-            ("An authenticator app was set up", "An earlier app and the old recovery codes no longer work.")
+        let locale = locale::of_mailbox(&self.groups, by.account).await;
+        let (subject, consequence): (fn(&Locale) -> String, _) = if was_on {
+            let text = translate!(locale, "An earlier app and the old recovery codes no longer work.");
+            (|locale| translate!(locale, "An authenticator app was set up"), text)
         } else {
-            let text = "From now on you need a code from your authenticator app to sign in,\r\n\
-                        and each of your mail programs needs an app password.";
-            ("Two-step verification was turned on", text)
+            let text = translate!(
+                locale,
+                "From now on you need a code from your authenticator app to sign in,\n\
+                 and each of your mail programs needs an app password."
+            );
+            (|locale| translate!(locale, "Two-step verification was turned on"), text)
         };
-        self.apply(by, SecurityChange::EnableTotp(totp), subject, text).await?;
+        self.apply(by, SecurityChange::EnableTotp(totp), Announcement { locale, subject, consequence })
+            .await?;
         Ok(shown)
     }
 
     /// Turns off two-step verification. App passwords keep working.
     pub async fn disable_totp(&self, by: Requester<'_>) -> Result<(), SecurityError> {
-        let text = "From now on your password alone opens your mailbox.";
-        self.apply(by, SecurityChange::DisableTotp, "Two-step verification was turned off", text).await
+        let locale = locale::of_mailbox(&self.groups, by.account).await;
+        let subject = |locale: &Locale| translate!(locale, "Two-step verification was turned off");
+        let consequence = translate!(locale, "From now on your password alone opens your mailbox.");
+        self.apply(by, SecurityChange::DisableTotp, Announcement { locale, subject, consequence }).await
     }
 
     /// Replaces the recovery codes, and returns the new ones.
     pub async fn renew_recovery_codes(&self, by: Requester<'_>) -> Result<Vec<String>, SecurityError> {
         let (shown, hashes) = recovery_codes();
-        let (change, text) = (SecurityChange::SetRecoveryCodes(hashes), "The old codes no longer work.");
-        self.apply(by, change, "New recovery codes were created", text).await?;
+        let locale = locale::of_mailbox(&self.groups, by.account).await;
+        let subject = |locale: &Locale| translate!(locale, "New recovery codes were created");
+        let consequence = translate!(locale, "The old codes no longer work.");
+        self.apply(
+            by,
+            SecurityChange::SetRecoveryCodes(hashes),
+            Announcement { locale, subject, consequence },
+        )
+        .await?;
         Ok(shown)
     }
 
@@ -126,10 +143,19 @@ impl Passwords {
         let name = valid_name(name).ok_or(SecurityError::InvalidName)?;
         let (shown, hash) = APP_PASSWORD.create();
         let password = AppPassword { hash, name: name.to_owned(), created: groups::now() };
-        let text =
-            format!("Its name is \"{name}\".\r\nA mail program can use it to read and send your mail.");
-        self.apply(by, SecurityChange::AddAppPassword(password), "An app password was created", &text)
-            .await?;
+        let locale = locale::of_mailbox(&self.groups, by.account).await;
+        let subject = |locale: &Locale| translate!(locale, "An app password was created");
+        let consequence = translate!(
+            locale,
+            "Its name is \"{name}\".\nA mail program can use it to read and send your mail.",
+            name
+        );
+        self.apply(
+            by,
+            SecurityChange::AddAppPassword(password),
+            Announcement { locale, subject, consequence },
+        )
+        .await?;
         Ok(shown)
     }
 
@@ -149,14 +175,13 @@ impl Passwords {
         &self,
         by: Requester<'_>,
         change: SecurityChange,
-        subject: &str,
-        consequence: &str,
+        announcement: Announcement,
     ) -> Result<(), SecurityError> {
         self.throttle_change(by.account, by.client).await?;
         let adds = matches!(change, SecurityChange::AddAppPassword(_));
         let committed = commit(&self.groups, by.account.id, Some(by.session), change).await;
         committed.map_err(|failure| refused(failure, adds))?;
-        self.announce(by.account, by.client, false, subject, consequence).await;
+        self.announce(by.account, by.client, false, announcement).await;
         Ok(())
     }
 
@@ -179,20 +204,42 @@ impl Passwords {
         account: &MailboxRecord,
         client: IpAddr,
         in_console: bool,
-        subject: &str,
-        consequence: &str,
+        Announcement { locale, subject, consequence }: Announcement,
     ) {
-        let (address, place) =
-            (&account.address, if in_console { "in the console" } else { "on the account page" });
-        tracing::info!(mailbox = %address, %client, change = subject, "account security changed");
-        let text = format!(
-            "{subject} for your mailbox {address},\r\n\
-             {place} from the address {client}.\r\n\r\n\
-             {consequence}\r\n\r\n\
-             If this was not you, contact your mail administrator at once.\r\n",
+        let (address, change, subject) = (&account.address, subject(&Locale::default()), subject(&locale));
+        tracing::info!(mailbox = %address, %client, change, "account security changed");
+        let mut text = if in_console {
+            translate!(
+                locale,
+                "{subject} for your mailbox {address},\nin the console from the address {client}.",
+                subject,
+                address,
+                client
+            )
+        } else {
+            translate!(
+                locale,
+                "{subject} for your mailbox {address},\non the account page from the address {client}.",
+                subject,
+                address,
+                client
+            )
+        };
+        text += &translate!(
+            locale,
+            "\n\n{consequence}\n\nIf this was not you, contact your mail administrator at once.\n",
+            consequence
         );
-        self.notify(account, rand::random(), subject, &text, None).await;
+        self.notify_in(&locale, account, rand::random(), (&subject, &text), None).await;
     }
+}
+
+/// The notice of a change.
+pub(crate) struct Announcement {
+    pub(crate) locale: Locale,
+    /// Names the change, for any locale: the log is English.
+    pub(crate) subject: fn(&Locale) -> String,
+    pub(crate) consequence: String,
 }
 
 /// The trimmed name of an app password or a passkey, if it is one short line.

@@ -11,6 +11,7 @@ use quorumail_ical::{
     Component, Property, Series, event,
     itip::{self, Message, People},
 };
+use quorumail_locale::{Locale, translate};
 use quorumail_message::Address;
 use quorumail_store::{
     GROUPS_LEVEL, MAX_RECORD_BYTES, MailboxId, MailboxRecord, QueueId, RecordWrite,
@@ -194,6 +195,11 @@ pub async fn pending(account: &Account) -> Result<Vec<Pending>, Error> {
 impl Pending {
     /// The mail to submit (RFC 6047); `None` if there is none, or if its sender no longer exists.
     pub fn mail(&self, host: &str) -> Option<Mail> {
+        self.mail_in(&Locale::default(), host)
+    }
+
+    /// The same in the language of its author.
+    pub fn mail_in(&self, locale: &Locale, host: &str) -> Option<Mail> {
         let Work::Send { sender, from, recipients, is_update, calendar: text, at, .. } = &self.work else {
             return None;
         };
@@ -202,7 +208,7 @@ impl Pending {
         let recipients: Vec<Address> =
             recipients.iter().filter_map(|address| Address::parse_foreign(address).ok()).collect();
         let id = QueueId(keys::hash(&format!("{} {}", self.account.user.id.0, self.key)));
-        let (subject, body) = describe(&calendar, *is_update, &sender)?;
+        let (subject, body) = describe(locale, &calendar, *is_update, &sender)?;
         let media_type = match calendar.text("METHOD").as_str() {
             "CANCEL" => "text/calendar; method=CANCEL",
             "REPLY" => "text/calendar; method=REPLY",
@@ -271,37 +277,66 @@ impl Pending {
 }
 
 /// The subject and the text of a message.
-fn describe(calendar: &Component, is_update: bool, sender: &MailboxRecord) -> Option<(String, String)> {
+fn describe(
+    locale: &Locale,
+    calendar: &Component,
+    is_update: bool,
+    sender: &MailboxRecord,
+) -> Option<(String, String)> {
     let series = Series::new(calendar);
     let entry = series.master.or(calendar.entries().next())?;
     let name =
         if sender.display_name.is_empty() { sender.address.to_string() } else { sender.display_name.clone() };
     let answer = entry.get("ATTENDEE").map(itip::status).unwrap_or_default();
-    let (prefix, verb) = match (calendar.text("METHOD").as_str(), answer.as_str()) {
-        ("CANCEL", _) => ("Cancelled", "has cancelled"),
-        ("REPLY", "ACCEPTED") => ("Accepted", "has accepted"),
-        ("REPLY", itip::DECLINED) => ("Declined", "has declined"),
-        ("REPLY", "TENTATIVE") => ("Tentative", "may attend"),
-        ("REPLY", _) => ("Answer", "has changed the answer to"),
-        ("COUNTER", _) => ("New time proposed", "proposes a new time for"),
-        ("DECLINECOUNTER", _) => ("New time declined", "keeps the time of"),
-        _ if is_update => ("Updated invitation", "has changed"),
-        _ => ("Invitation", "has invited you to"),
+    let (prefix, action) = match (calendar.text("METHOD").as_str(), answer.as_str()) {
+        ("CANCEL", _) => {
+            (translate!(locale, "Cancelled:"), translate!(locale, "{name} has cancelled:", name))
+        }
+        ("REPLY", "ACCEPTED") => {
+            (translate!(locale, "Accepted:"), translate!(locale, "{name} has accepted:", name))
+        }
+        ("REPLY", itip::DECLINED) => {
+            (translate!(locale, "Declined:"), translate!(locale, "{name} has declined:", name))
+        }
+        ("REPLY", "TENTATIVE") => {
+            (translate!(locale, "Tentative:"), translate!(locale, "{name} may attend:", name))
+        }
+        ("REPLY", _) => {
+            (translate!(locale, "Answer:"), translate!(locale, "{name} has changed the answer to:", name))
+        }
+        ("COUNTER", _) => (
+            translate!(locale, "New time proposed:"),
+            translate!(locale, "{name} proposes a new time for:", name),
+        ),
+        ("DECLINECOUNTER", _) => {
+            (translate!(locale, "New time declined:"), translate!(locale, "{name} keeps the time of:", name))
+        }
+        _ if is_update => {
+            (translate!(locale, "Updated invitation:"), translate!(locale, "{name} has changed:", name))
+        }
+        _ => (translate!(locale, "Invitation:"), translate!(locale, "{name} has invited you to:", name)),
     };
     let title = Some(entry.text("SUMMARY"))
         .filter(|title| !title.is_empty())
-        .unwrap_or_else(|| "(no title)".to_owned());
-    let mut body = format!("{name} {verb}: {title}\n");
-    let repeats = if series.recurs() { ", repeating" } else { "" };
-    body.extend(event::describe(&series, entry).map(|when| format!("\nWhen: {when}{repeats}")));
-    body.extend(entry.get("LOCATION").map(|place| format!("\nWhere: {}", place.text())));
+        .unwrap_or_else(|| translate!(locale, "(no title)"));
+    let mut body = format!("{action} {title}\n");
+    body.extend(event::describe_in(locale, &series, entry).map(|time| {
+        if series.recurs() {
+            translate!(locale, "\nWhen: {time}, repeating", time)
+        } else {
+            translate!(locale, "\nWhen: {time}", time)
+        }
+    }));
+    body.extend(
+        entry.get("LOCATION").map(|place| translate!(locale, "\nWhere: {place}", place = place.text())),
+    );
     let is_attendees = calendar.has("METHOD", "COUNTER") || calendar.has("METHOD", "REPLY");
     body.extend(
         entry
             .get(if is_attendees { "COMMENT" } else { "DESCRIPTION" })
             .map(|text| format!("\n\n{}", text.text())),
     );
-    Some((format!("{prefix}: {title:.200}"), body))
+    Some((format!("{prefix} {title:.200}"), body))
 }
 
 async fn refresh(owner: &Account, calendar_id: &str, name: &str, organizer: MailboxId) -> Result<(), Error> {

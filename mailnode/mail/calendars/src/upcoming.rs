@@ -14,6 +14,7 @@ use quorumail_ical::{
     itip::{DECLINED, People},
     time::{self, DAY, LAST},
 };
+use quorumail_locale::Locale;
 use quorumail_store::{MailboxRecord, RecordWrite, StoredRecord, mailbox_data::SETTINGS_KEY};
 use serde::Serialize;
 
@@ -84,10 +85,16 @@ pub struct Reminder {
 impl Reminder {
     /// The start of the event in the user's zone, in English.
     pub fn start_text(&self) -> String {
+        self.start_in(&Locale::default())
+    }
+
+    /// The same, as the user's region writes it.
+    pub fn start_in(&self, locale: &Locale) -> String {
+        let layout = locale.appointment_layout(!self.when.is_all_day);
         if self.when.is_all_day {
-            return time::strftime(self.when.start, "%a %-d %b %Y");
+            return time::strftime(self.when.start, &layout);
         }
-        let local = time::strftime(self.when.start + self.utc_offset, "%a %-d %b %Y, %H:%M");
+        let local = time::strftime(self.when.start + self.utc_offset, &layout);
         let sign = if self.utc_offset < 0 { '-' } else { '+' };
         format!("{local} (UTC{sign}{})", time::strftime(self.utc_offset.abs(), "%H:%M"))
     }

@@ -266,6 +266,11 @@ pub trait Queue: Send + Sync + 'static {
         self.is_local(sender)
     }
 
+    /// The locale of a DSN to this sender.
+    async fn sender_locale(&self, _sender: &Address) -> quorumail_locale::Locale {
+        quorumail_locale::Locale::default()
+    }
+
     /// Whether domains of this cluster may be missing that are on their way back. Mail for them waits.
     fn lacks_accounts(&self) -> bool;
 

@@ -109,6 +109,7 @@ impl Context {
         results: &[FailedRecipient],
     ) -> Option<(QueueEntry, Bytes)> {
         let sender = entry.reverse_path.as_ref()?;
+        let locale = self.queue.sender_locale(sender).await;
         // Local capacity, because slow hosts may hold all remote capacity for a long time.
         let read = || async {
             let bytes = self.destinations.reserve(&Destination::Local, picked.size).await;
@@ -127,7 +128,7 @@ impl Context {
             recipients: results,
             original: &without_assessment(&original),
         };
-        let body = report.to_message_with(action, &entry.parameters);
+        let body = report.to_message_in(&locale, action, &entry.parameters);
         let arrived = Timestamp(report.now_millis);
         let recipient = QueueRecipient {
             address: sender.clone(),

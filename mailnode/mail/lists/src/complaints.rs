@@ -1,6 +1,7 @@
 //! Unsubscribes a member who has reported a post as spam.
 
 use quorumail_access::groups;
+use quorumail_locale::{Locale, translate};
 use quorumail_message::Address;
 use quorumail_opaque::boxed;
 use quorumail_store::{ListPart, QueueId, Resolution};
@@ -29,12 +30,17 @@ impl Lists {
         let day = groups::now().0.div_euclid(24 * 60 * 60 * 1000);
         let id = entry_id(&record, "complained", QueueId(0), &format!("{day} {}", member.key()));
         let list = &record.address;
-        let text = format!(
-            "{member} has reported a post of the mailing list {list} as spam,\r\nand no longer gets its posts. To \
-             return, the member can subscribe again.\r\n"
-        );
-        self.notify_owners(&record, &member, id, &format!("{member} is unsubscribed from {list}"), &text)
-            .await?;
+        let wording = |locale: &Locale| {
+            let text = translate!(
+                locale,
+                "{member} has reported a post of the mailing list {list} as spam,\n\
+                 and no longer gets its posts. To return, the member can subscribe again.\n",
+                member,
+                list
+            );
+            (translate!(locale, "{member} is unsubscribed from {list}", member, list), text)
+        };
+        self.notify_owners(&record, &member, id, &wording).await?;
         self.take_out(&record, &member, groups::random_queue_id()).await?;
         tracing::info!(%list, %member, "unsubscribed a member who has reported a post as spam");
         Ok(())

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mail_parser::DateTime;
 use quorumail_access::groups::{self, CommandFailure, Groups};
+use quorumail_access::locale;
 use quorumail_compose::{Message, Part, one_line};
 use quorumail_consensus::GroupId;
 use quorumail_events::Generated;
+use quorumail_locale::translate;
 use quorumail_message::{Address, Domain, list};
 use quorumail_store::{
     DigestPost, DigestStep, ListPost, ListRecord, MemberDelivery, Operation, Posting, QueueEntry, QueueId,
@@ -239,18 +241,16 @@ fn compose(
     posts: &[(&ListPost, Bytes)],
 ) -> Bytes {
     let date = DateTime::from_timestamp(collected.0.div_euclid(1000));
-    let subject = format!(
-        "Digest of {} for {}-{:02}-{:02}, {} {}",
-        record.address.local(),
-        date.year,
-        date.month,
-        date.day,
-        posts.len(),
-        if posts.len() == 1 { "post" } else { "posts" }
-    );
-    let mut contents = format!("Posts to {}:\n\n", record.address);
+    let (locale, list, count) = (locale::of_organisation(), record.address.local(), posts.len());
+    let date = format!("{}-{:02}-{:02}", date.year, date.month, date.day);
+    let subject = match count {
+        1 => translate!(locale, "Digest of {list} for {date}, 1 post", list, date),
+        _ => translate!(locale, "Digest of {list} for {date}, {count} posts", list, date, count),
+    };
+    let mut contents = translate!(locale, "Posts to {list}:\n\n", list = record.address);
+    let untitled = translate!(locale, "(no subject)");
     for (index, (post, _)) in posts.iter().enumerate() {
-        let title = if post.subject.trim().is_empty() { "(no subject)" } else { post.subject.as_str() };
+        let title = if post.subject.trim().is_empty() { &untitled } else { &post.subject };
         let line = format!("{:3}. {title} ({})", index + 1, post.author);
         contents += &one_line(line.trim_end_matches(" ()"));
         contents.push('\n');

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorumail_authentication::suspect;
 use quorumail_compose::one_line;
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{Address, Domain, headers, list, percent};
 use quorumail_screening::{Assessment, assessment::FIELD, marks};
 use quorumail_store::{ListId, ListPost, ListRecord, PostState};
@@ -22,16 +23,17 @@ impl Lists {
     }
 
     /// The end of the moderators' notice: where they can decide, and the text of the post.
-    pub(crate) fn held_details(&self, record: &ListRecord, message: &[u8]) -> String {
-        let page =
-            self.page(record).map(|page| format!("\r\nYou can also read it and decide at\r\n{page}\r\n"));
+    pub(crate) fn held_details(&self, locale: &Locale, record: &ListRecord, message: &[u8]) -> String {
+        let page = self
+            .page(record)
+            .map(|page| translate!(locale, "\nYou can also read it and decide at\n{page}\n", page));
         let directory = self.groups.directory();
         let stays_here = record.moderators().all(|address| directory.is_hosted_for(address, &record.address));
         // Other systems would hold our signature under spam against us.
         let text = if stays_here || !suspect::is_marked(message) {
             quoted(message)
         } else {
-            "Its text is left out, because it may be spam or forged.\r\n".to_owned()
+            translate!(locale, "Its text is left out, because it may be spam or forged.\n")
         };
         format!("{}\r\n{text}", page.unwrap_or_default())
     }
@@ -47,20 +49,29 @@ impl Lists {
         if !incoming.author.is_ours && !self.may_ask(&format!("{} held {}", record.id, author.key())) {
             return;
         }
-        let mut text = format!(
-            "Your message to the mailing list {}\r\nis waiting for a moderator's approval. Without it, the message \
-             is discarded\r\nafter {HELD_DAYS} days. There is no need to send it again.\r\n\r\n  Subject: {}\r\n",
-            record.address, post.subject
-        );
-        if !self.groups.directory().is_group(record.id) && requests::is_misdirected(&incoming.body) {
-            let address = list::part(&record.address, "request", "");
-            text.push_str(&format!(
-                "\r\nTo subscribe or unsubscribe, send that word to {address} instead.\r\n"
-            ));
-        }
+        let (list, days) = (&record.address, HELD_DAYS);
+        let wording = |locale: &Locale| {
+            let mut text = translate!(
+                locale,
+                "Your message to the mailing list {list}\n\
+                 is waiting for a moderator's approval. Without it, the message is discarded\n\
+                 after {days} days. There is no need to send it again.\n\n  Subject: {subject}\n",
+                list,
+                days,
+                subject = post.subject
+            );
+            if !self.groups.directory().is_group(record.id) && requests::is_misdirected(&incoming.body) {
+                let address = list::part(list, "request", "");
+                text += &translate!(
+                    locale,
+                    "\nTo subscribe or unsubscribe, send that word to {address} instead.\n",
+                    address
+                );
+            }
+            (translate!(locale, "Your message to {list} awaits approval", list), text)
+        };
         let id = entry_id(record, "waiting", post.id, "");
-        let subject = format!("Your message to {} awaits approval", record.address);
-        if let Err(error) = self.send_notice(record, id, &[author], &subject, &text, None).await {
+        if let Err(error) = self.send_notice(record, id, &[author], None, &wording).await {
             tracing::warn!(post = %post.id, ?error, "failed to notify the author of a held message");
         }
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use mail_parser::MessageParser;
 use quorumail_access::groups::{self, CommandFailure, Groups, QueryFailure};
 use quorumail_events::{Action, Handled};
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{Address, list};
 use quorumail_store::{ListPost, ListRecord, Op, PostState, Query, QueueId, Refusal, Reply, Resolution};
 
@@ -120,21 +121,33 @@ impl Lists {
         }
         let PostState::Held(why) = &post.state else { return };
         let answer = list::part(&record.address, "moderate", &token::of_post(record, post.id));
-        let author = if post.author.is_empty() { "an unknown sender" } else { &post.author };
-        let text = format!(
-            "A message to the mailing list {} requires your approval: {why}.\r\n\r\n  From:    {author}\r\n  \
-             Subject: {}\r\n  Id:      {}\r\n\r\nReply to this message with approve as the first word to distribute \
-             the message\r\nto the members, or with refuse to reject it. Without a reply, it is discarded\r\nafter \
-             {} days.\r\n{}",
-            record.address,
-            post.subject,
-            post.id,
-            worker::HELD_DAYS,
-            self.held_details(record, message),
-        );
+        let wording = |locale: &Locale| {
+            let author = if post.author.is_empty() {
+                translate!(locale, "an unknown sender")
+            } else {
+                post.author.clone()
+            };
+            let text = translate!(
+                locale,
+                "A message to the mailing list {list} requires your approval: {why}.\n\n  \
+                 From:    {author}\n  Subject: {subject}\n  Id:      {id}\n\n\
+                 Reply to this message with approve as the first word to distribute the message\n\
+                 to the members, or with refuse to reject it. Without a reply, it is discarded\n\
+                 after {days} days.\n",
+                list = record.address,
+                why = locale.clause(why),
+                author,
+                subject = post.subject,
+                id = post.id,
+                days = worker::HELD_DAYS,
+            );
+            (
+                notice_subject(locale, record, &post.subject, &author),
+                text + &self.held_details(locale, record, message),
+            )
+        };
         let id = entry_id(record, "held", post.id, "");
-        let subject = notice_subject(record, &post.subject, author);
-        if let Err(error) = self.send_notice(record, id, &moderators, &subject, &text, Some(&answer)).await {
+        if let Err(error) = self.send_notice(record, id, &moderators, Some(&answer), &wording).await {
             tracing::warn!(post = %post.id, ?error, "failed to notify moderators of a held message");
         }
     }
@@ -190,22 +203,33 @@ impl Lists {
             Err(error) => return Err(CommandFailure::Unavailable(error.to_string())),
         };
         let Some(author) = known_author(&post, &body) else { return Ok(()) };
-        let why = match decision {
-            Decision::Expire => {
-                format!("was discarded after waiting {} days for moderator approval", worker::HELD_DAYS)
+        let list = &record.address;
+        let wording = |locale: &Locale| {
+            let mut text = match decision {
+                Decision::Expire => translate!(
+                    locale,
+                    "Your message to the mailing list {list}\n\
+                     was discarded after waiting {days} days for moderator approval.",
+                    list,
+                    days = worker::HELD_DAYS
+                ),
+                Decision::Approve | Decision::Refuse => {
+                    translate!(
+                        locale,
+                        "Your message to the mailing list {list}\nwas rejected by a moderator.",
+                        list
+                    )
+                }
+            };
+            text += &translate!(locale, "\n\n  Subject: {subject}\n", subject = post.subject);
+            if !reason.is_empty() {
+                text +=
+                    &translate!(locale, "\nThe moderator wrote:\n\n{reason}", reason = quoted_text(reason));
             }
-            Decision::Approve | Decision::Refuse => "was rejected by a moderator".to_owned(),
+            (translate!(locale, "Your message to {list} was not distributed", list), text)
         };
-        let mut text = format!(
-            "Your message to the mailing list {}\r\n{why}.\r\n\r\n  Subject: {}\r\n",
-            record.address, post.subject
-        );
-        if !reason.is_empty() {
-            text += &format!("\r\nThe moderator wrote:\r\n\r\n{}", quoted_text(reason));
-        }
         let id = entry_id(record, "refused", post.id, "");
-        let subject = format!("Your message to {} was not distributed", record.address);
-        let told = self.send_notice(record, id, &[&author], &subject, &text, None).await;
+        let told = self.send_notice(record, id, &[&author], None, &wording).await;
         told.map_err(|failure| match failure {
             ListFailure::Refused(_, _, text) | ListFailure::Full(text) | ListFailure::Unavailable(text) => {
                 CommandFailure::Unavailable(text)
@@ -215,13 +239,18 @@ impl Lists {
 }
 
 /// The post comes first, because mail programs cut off long subjects.
-fn notice_subject(record: &ListRecord, subject: &str, author: &str) -> String {
+fn notice_subject(locale: &Locale, record: &ListRecord, subject: &str, author: &str) -> String {
     let (list, subject) = (&record.address, subject.trim());
-    match subject.char_indices().nth(NAMED_CHARS) {
-        _ if subject.is_empty() => format!("A message from {author} to {list} requires approval"),
-        Some((end, _)) => format!("\"{}...\" to {list} requires approval", &subject[..end]),
-        None => format!("\"{subject}\" to {list} requires approval"),
+    if subject.is_empty() {
+        return translate!(locale, "A message from {author} to {list} requires approval", author, list);
     }
+    let cut = subject.char_indices().nth(NAMED_CHARS).map(|(end, _)| format!("{}...", &subject[..end]));
+    translate!(
+        locale,
+        "\"{subject}\" to {list} requires approval",
+        subject = cut.as_deref().unwrap_or(subject),
+        list
+    )
 }
 
 /// The first word of a message's own text, where it decides something.
@@ -275,7 +304,8 @@ mod tests {
 
     #[test]
     fn the_subject_of_a_notice_names_the_post() {
-        let named = |subject: &str| notice_subject(&testkit::list(), subject, "bob@example.net");
+        let named =
+            |subject: &str| notice_subject(&Locale::default(), &testkit::list(), subject, "bob@example.net");
         assert_eq!(named("Lunch"), "\"Lunch\" to announce@example.org requires approval");
         assert_eq!(named(" "), "A message from bob@example.net to announce@example.org requires approval");
         assert!(named(&"é".repeat(200)).starts_with(&format!("\"{}...\" to ", "é".repeat(NAMED_CHARS))));

@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, CommandFailure, Groups};
+use quorumail_access::locale;
 use quorumail_compose::{Message, Part};
 use quorumail_events::Generated;
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{Address, headers, list};
 use quorumail_screening::Assessment;
 use quorumail_store::{
@@ -12,6 +14,9 @@ use quorumail_store::{
 };
 
 use crate::{Incoming, ListFailure, Lists, TIMEOUT, derive, entry_id, failed};
+
+/// Returns the subject and the text of a notice, in the locale of its recipients.
+pub(crate) type Wording<'a> = &'a (dyn Fn(&Locale) -> (String, String) + Sync);
 
 /// The mail log's event for an entry that a list queues.
 pub(crate) fn generated(entry: &QueueEntry, parent: Option<QueueId>) -> Generated {
@@ -43,10 +48,11 @@ impl Lists {
         record: &ListRecord,
         id: QueueId,
         to: &[&Address],
-        subject: &str,
-        text: &str,
         reply_to: Option<&Address>,
+        wording: Wording<'_>,
     ) -> Result<(), ListFailure> {
+        let locale = locale::of_recipients(&self.groups, to).await;
+        let (subject, text) = wording(&locale);
         let now = groups::now();
         let body: Bytes = Message::default()
             .from(record.address.local(), list::part(&record.address, "owner", ""))
@@ -56,7 +62,7 @@ impl Lists {
             .message_id(format!("{id}@{}", self.hostname))
             .auto_generated()
             .field("X-Loop", record.address.key())
-            .finish(now.0, Part::text(text))
+            .finish(now.0, Part::text(&locale.marked(&text)))
             .into();
         let directory = self.groups.directory();
         let signed =
@@ -72,17 +78,27 @@ impl Lists {
         member: &Address,
         day: i64,
     ) -> Result<(), ListFailure> {
-        let page = self.page(record).map(|page| format!("You can resume the member at\r\n{page}\r\n\r\n"));
-        let text = format!(
-            "{member} no longer gets the posts of the mailing list {list},\r\nbecause its server has reported on \
-             {SUSPENDING_BOUNCES} days that the address is invalid.\r\n\r\n{}An administrator can resume the member \
-             with\r\n\r\n  quorumail list resume {list} {member}\r\n",
-            page.unwrap_or_default(),
-            list = record.address,
-        );
+        let (list, days) = (&record.address, SUSPENDING_BOUNCES);
         let id = entry_id(record, "suspended", QueueId(0), &format!("{day} {}", member.key()));
-        let subject = format!("{member} is suspended from {}", record.address);
-        self.notify_owners(record, member, id, &subject, &text).await
+        let wording = |locale: &Locale| {
+            let mut text = translate!(
+                locale,
+                "{member} no longer gets the posts of the mailing list {list},\n\
+                 because its server has reported on {days} days that the address is invalid.\n\n",
+                member,
+                list,
+                days
+            );
+            text.extend(
+                self.page(record)
+                    .map(|page| translate!(locale, "You can resume the member at\n{page}\n\n", page)),
+            );
+            let command = format!("quorumail list resume {list} {member}");
+            text +=
+                &translate!(locale, "An administrator can resume the member with\n\n  {command}\n", command);
+            (translate!(locale, "{member} is suspended from {list}", member, list), text)
+        };
+        self.notify_owners(record, member, id, &wording).await
     }
 
     /// Sends a notice about a member to the other owners, or to the moderators if there are none.
@@ -91,8 +107,7 @@ impl Lists {
         record: &ListRecord,
         member: &Address,
         id: QueueId,
-        subject: &str,
-        text: &str,
+        wording: Wording<'_>,
     ) -> Result<(), ListFailure> {
         let with_role = |role: ListRole| -> Vec<&Address> {
             let others = record.members.iter().filter(|other| other.role == role && other.address != *member);
@@ -103,7 +118,7 @@ impl Lists {
         if to.is_empty() {
             return Ok(());
         }
-        self.send_notice(record, id, &to, subject, text, None).await
+        self.send_notice(record, id, &to, None, wording).await
     }
 
     pub(crate) async fn enqueue(

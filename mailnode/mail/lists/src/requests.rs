@@ -2,6 +2,7 @@
 
 use mail_parser::MessageParser;
 use quorumail_access::groups;
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{Address, headers, list};
 use quorumail_store::{GROUPS_LEVEL, ListPart, ListRecord, MemberDelivery, QueueId};
 
@@ -9,6 +10,7 @@ use crate::{
     Incoming, ListFailure, Lists, entry_id,
     notices::proven_author,
     refused,
+    subscription::Confirmable,
     token::{self, Asked},
 };
 
@@ -17,13 +19,18 @@ const MAX_EXAMINED: usize = 64 * 1024;
 /// Lines of its text that are searched.
 const MAX_LINES: usize = 10;
 const APPLE_UNSUBSCRIBE: &str = "X-Apple-Unsubscribe";
-const COMMANDS: &str = "  subscribe       join the list
+fn commands(locale: &Locale) -> String {
+    translate!(
+        locale,
+        "  subscribe       join the list
   unsubscribe     leave the list
   set digest      get the posts of a day in one message
   set nomail      stay a member, but get no posts
   set mail        get each post
   confirm TOKEN   confirm one of these requests
-  help            get this text";
+  help            get this text"
+    )
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Command {
@@ -115,15 +122,6 @@ fn addressee(message: &[u8]) -> Option<Address> {
     address.parse().ok()
 }
 
-/// What a member wants to do, followed by the list's address.
-fn action(delivery: MemberDelivery) -> &'static str {
-    match delivery {
-        MemberDelivery::Posts => "get each post of",
-        MemberDelivery::Digest => "get a daily digest of",
-        MemberDelivery::Nothing => "get no posts of",
-    }
-}
-
 impl Lists {
     /// Runs the command in a message to `list-request@`.
     pub(crate) async fn requested(
@@ -148,7 +146,7 @@ impl Lists {
             }
             Command::Delivery(delivery) => {
                 let token = token::of_delivery(record, delivery, who, groups::now());
-                self.ask_to_confirm(record, who, action(delivery), &token, incoming.id).await
+                self.ask_to_confirm(record, who, Confirmable::Delivery(delivery), &token, incoming.id).await
             }
         }
     }
@@ -170,10 +168,15 @@ impl Lists {
             return Err(refused(550, "5.7.1", text));
         };
         self.set_delivery(record, &member, delivery).await?;
-        let text = format!("{who} will now {} the mailing list {}.\r\n", action(delivery), record.address);
-        let id = entry_id(record, "delivery", request, &who.key());
-        let subject = format!("Your subscription to {}", record.address);
-        self.send_notice(record, id, &[who], &subject, &text, None).await
+        let list = &record.address;
+        let wording = |locale: &Locale| {
+            let action = Confirmable::Delivery(delivery).action(locale);
+            let text =
+                translate!(locale, "{who} will now {action} the mailing list {list}.\n", who, action, list);
+            (translate!(locale, "Your subscription to {list}", list), text)
+        };
+        self.send_notice(record, entry_id(record, "delivery", request, &who.key()), &[who], None, &wording)
+            .await
     }
 
     async fn send_help(
@@ -186,14 +189,20 @@ impl Lists {
         if !self.may_ask(&question) {
             return Ok(());
         }
-        let [commands, owner] = ["request", "owner"].map(|word| list::part(&record.address, word, ""));
-        let text = format!(
-            "Send one of these commands to {commands},\r\nas the subject or as the text of a message:\r\n\r\n\
-             {COMMANDS}\r\n\r\nTo reach the owners of the list, write to {owner}.\r\n"
-        );
+        let [address, owner] = ["request", "owner"].map(|word| list::part(&record.address, word, ""));
+        let wording = |locale: &Locale| {
+            let text = translate!(
+                locale,
+                "Send one of these commands to {address},\nas the subject or as the text of a message:\n\n\
+                 {commands}\n\nTo reach the owners of the list, write to {owner}.\n",
+                address,
+                commands = commands(locale),
+                owner
+            );
+            (translate!(locale, "Commands of the mailing list {list}", list = record.address), text)
+        };
         let id = entry_id(record, "help", request, &who.key());
-        let subject = format!("Commands of the mailing list {}", record.address);
-        let sent = self.send_notice(record, id, &[who], &subject, &text, Some(&commands)).await;
+        let sent = self.send_notice(record, id, &[who], Some(&address), &wording).await;
         if sent.is_err() {
             self.asked.lock().remove(&question);
         }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorumail_access::groups;
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{Address, list};
-use quorumail_store::{CommandId, ListRecord, Op, QueueId, SubscriberChange, Subscription};
+use quorumail_store::{CommandId, ListRecord, MemberDelivery, Op, QueueId, SubscriberChange, Subscription};
 
 use crate::{
     Incoming, ListFailure, Lists, derive,
@@ -19,6 +20,26 @@ const ASK_AGAIN: Duration = Duration::from_secs(600);
 
 /// Addresses of which this is remembered; with more, all are forgotten.
 const MAX_ASKED: usize = 10_000;
+
+/// A request by mail that its author must confirm.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Confirmable {
+    Membership(Asked),
+    Delivery(MemberDelivery),
+}
+
+impl Confirmable {
+    /// In English, the list's address follows it.
+    pub(crate) fn action(self, locale: &Locale) -> String {
+        match self {
+            Self::Membership(Asked::Join) => translate!(locale, "subscribe to"),
+            Self::Membership(Asked::Leave) => translate!(locale, "unsubscribe from"),
+            Self::Delivery(MemberDelivery::Posts) => translate!(locale, "get each post of"),
+            Self::Delivery(MemberDelivery::Digest) => translate!(locale, "get a daily digest of"),
+            Self::Delivery(MemberDelivery::Nothing) => translate!(locale, "get no posts of"),
+        }
+    }
+}
 
 impl Lists {
     /// Whether somebody may become a member by mail. Who left a closed list could never be one again otherwise.
@@ -62,37 +83,41 @@ impl Lists {
             return self.carry_out(record, asked, who, incoming.id).await;
         }
         let token = token::confirmation(record, asked, who, groups::now());
-        let action = match asked {
-            Asked::Join => "subscribe to",
-            Asked::Leave => "unsubscribe from",
-        };
-        self.ask_to_confirm(record, who, action, &token, incoming.id).await
+        self.ask_to_confirm(record, who, Confirmable::Membership(asked), &token, incoming.id).await
     }
 
-    /// Sends `token` to the address that a request names. `action` is followed by the list's address.
+    /// Sends `token` to the address that a request names.
     pub(crate) async fn ask_to_confirm(
         &self,
         record: &ListRecord,
         who: &Address,
-        action: &str,
+        wanted: Confirmable,
         token: &str,
         request: QueueId,
     ) -> Result<(), ListFailure> {
-        let question = format!("{} {action} {}", record.id, who.key());
+        let question = format!("{} {wanted:?} {}", record.id, who.key());
         if !self.may_ask(&question) {
             return Ok(());
         }
-        let confirm = list::part(&record.address, "confirm", token);
-        let text = format!(
-            "We received a request for {who} to\r\n{action} the mailing list {}.\r\n\r\nTo confirm, reply to this \
-             message within three days; no changes are needed.\r\nOr send this line to {}:\r\n\r\n  confirm \
-             {token}\r\n\r\nOtherwise, ignore this message.\r\n",
-            record.address,
-            list::part(&record.address, "request", ""),
-        );
-        let id = entry_id(record, "confirm", request, &who.key());
-        let subject = format!("Confirm that you want to {action} {}", record.address);
-        let told = self.send_notice(record, id, &[who], &subject, &text, Some(&confirm)).await;
+        let list = &record.address;
+        let wording = |locale: &Locale| {
+            let action = wanted.action(locale);
+            let text = translate!(
+                locale,
+                "We received a request for {who} to\n{action} the mailing list {list}.\n\n\
+                 To confirm, reply to this message within three days; no changes are needed.\n\
+                 Or send this line to {address}:\n\n  {command}\n\nOtherwise, ignore this message.\n",
+                who,
+                action,
+                list,
+                address = list::part(list, "request", ""),
+                command = format!("confirm {token}"),
+            );
+            (translate!(locale, "Confirm that you want to {action} {list}", action, list), text)
+        };
+        let (id, confirm) =
+            (entry_id(record, "confirm", request, &who.key()), list::part(list, "confirm", token));
+        let told = self.send_notice(record, id, &[who], Some(&confirm), &wording).await;
         if told.is_err() {
             // The sender tries again, and must not be taken for one who was asked already.
             self.asked.lock().remove(&question);
@@ -153,7 +178,7 @@ impl Lists {
             Asked::Join => self.subscribe(record, who, id, attribution(Origin::Mail, None)).await,
             Asked::Leave => {
                 self.take_out(record, who, id).await?;
-                self.notify_member(record, who, id, "has been unsubscribed from").await
+                self.notify_member(record, who, id, Asked::Leave).await
             }
         }
     }
@@ -174,7 +199,7 @@ impl Lists {
         } else {
             self.admit(record, id, who, origin).await?;
         }
-        self.notify_member(record, who, id, "is now subscribed to").await
+        self.notify_member(record, who, id, Asked::Join).await
     }
 
     async fn notify_member(
@@ -182,12 +207,24 @@ impl Lists {
         record: &ListRecord,
         who: &Address,
         id: QueueId,
-        done: &str,
+        done: Asked,
     ) -> Result<(), ListFailure> {
-        let text = format!("{who} {done} the mailing list {}.\r\n", record.address);
-        let notice = entry_id(record, "welcome", id, &who.key());
-        let subject = format!("Your subscription to {}", record.address);
-        self.send_notice(record, notice, &[who], &subject, &text, None).await
+        let list = &record.address;
+        let wording = |locale: &Locale| {
+            let text = match done {
+                Asked::Join => {
+                    translate!(locale, "{who} is now subscribed to the mailing list {list}.\n", who, list)
+                }
+                Asked::Leave => translate!(
+                    locale,
+                    "{who} has been unsubscribed from the mailing list {list}.\n",
+                    who,
+                    list
+                ),
+            };
+            (translate!(locale, "Your subscription to {list}", list), text)
+        };
+        self.send_notice(record, entry_id(record, "welcome", id, &who.key()), &[who], None, &wording).await
     }
 
     /// Somebody is a member no more, by whichever of their addresses they were; whether they were one.
@@ -206,7 +243,7 @@ impl Lists {
             self.change(record, id, name, SubscriberChange::Leave { listed: *listed }).await?;
         }
         // A later subscription starts with single posts.
-        self.set_delivery(record, who, quorumail_store::MemberDelivery::Posts).await?;
+        self.set_delivery(record, who, MemberDelivery::Posts).await?;
         Ok(!leaving.is_empty())
     }
 
@@ -283,14 +320,26 @@ impl Lists {
             return Ok(());
         }
         let answer = list::part(&record.address, "moderate", &token::of_asker(record, who));
-        let text = format!(
-            "{who} has asked to subscribe to the mailing list {}.\r\n\r\nReply to this message with approve as the \
-             first word to accept the request, or\r\nwith refuse to reject it.\r\n",
-            record.address
-        );
-        let id = entry_id(record, "asker", id, &who.key());
-        let subject = format!("{who}: Subscription request for {}", record.address);
-        self.send_notice(record, id, &moderators, &subject, &text, Some(&answer)).await
+        let list = &record.address;
+        let wording = |locale: &Locale| {
+            let text = translate!(
+                locale,
+                "{who} has asked to subscribe to the mailing list {list}.\n\n\
+                 Reply to this message with approve as the first word to accept the request, or\n\
+                 with refuse to reject it.\n",
+                who,
+                list
+            );
+            (translate!(locale, "{who}: Subscription request for {list}", who, list), text)
+        };
+        self.send_notice(
+            record,
+            entry_id(record, "asker", id, &who.key()),
+            &moderators,
+            Some(&answer),
+            &wording,
+        )
+        .await
     }
 
     /// Whether enough time has passed since an address was last asked: somebody else may have named it.

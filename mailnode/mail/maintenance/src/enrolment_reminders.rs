@@ -4,12 +4,14 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use quorumail_access::locale;
 use quorumail_access::{
     auth::{Authenticator, PasswordState},
     groups::{self, Groups},
 };
 use quorumail_compose::{Message, Part};
 use quorumail_config::Config;
+use quorumail_locale::{Locale, translate};
 use quorumail_store::{MailboxRecord, Timestamp};
 use tokio_util::sync::CancellationToken;
 
@@ -44,8 +46,10 @@ pub async fn run(
                 };
                 let occasion = format!("{} {} {number}", record.id.0, deadline.0);
                 if !earlier.contains(&occasion)
-                    && let Err(error) =
-                        reminder(&config, &record, deadline, &occasion).deliver(&groups, &record).await
+                    && let locale = locale::of_mailbox(&groups, &record).await
+                    && let Err(error) = reminder(&locale, &config, &record, deadline, &occasion)
+                        .deliver(&groups, &record)
+                        .await
                 {
                     tracing::warn!(mailbox = %record.address, %error, "failed to send a reminder to enrol; will retry");
                 } else {
@@ -75,22 +79,36 @@ fn is_reminded_here(groups: &Groups, record: &MailboxRecord) -> bool {
         && groups.consensus.leads(Groups::group(record.partition))
 }
 
-fn reminder(config: &Config, record: &MailboxRecord, deadline: Timestamp, occasion: &str) -> Notice {
+fn reminder(
+    locale: &Locale,
+    config: &Config,
+    record: &MailboxRecord,
+    deadline: Timestamp,
+    occasion: &str,
+) -> Notice {
     let (address, origin) = (&record.address, config.web_origin());
-    let deadline =
-        jiff::Timestamp::from_millisecond(deadline.0).unwrap_or_default().strftime("%-d %B %Y, %H:%M UTC");
-    let text = format!(
+    let text = translate!(
+        locale,
         "Your organisation requires two-step verification for {address}.\n\n\
          Turn it on by {deadline}.\n\
          After that, your password stops working in mail programs and on your phone.\n\n\
-         Sign in to webmail as you usually do, and open Security in your account:\n{origin}/account/security\n\n\
+         Sign in to webmail as you usually do, and open Security in your account:\n{link}\n\n\
          There you also create an app password for each of your mail programs.\n\n\
-         Nobody who runs this service will ever ask for your password.\n"
+         Nobody who runs this service will ever ask for your password.\n",
+        address,
+        deadline = locale.time(deadline.0),
+        link = format!("{origin}/account/security"),
     );
     let id = derive_id("quorumail.io enrolment reminder v1", occasion);
-    let header = Message::notice("Mail account", &config.hostname, address, id)
-        .subject("Turn on two-step verification");
-    let message = header.finish(groups::now().0, Part::encoded_text("text/plain", &text)).into();
+    let header = Message::notice(
+        &locale::sender_name(translate!(locale, "Mail account")),
+        &config.hostname,
+        address,
+        id,
+    )
+    .subject(translate!(locale, "Turn on two-step verification"));
+    let message =
+        header.finish(groups::now().0, Part::encoded_text("text/plain", &locale.marked(&text))).into();
     Notice { id, mark: (SENT_KEY, occasion.to_owned().into()), cause: "password", message }
 }
 

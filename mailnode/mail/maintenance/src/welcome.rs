@@ -8,8 +8,10 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, Groups};
+use quorumail_access::locale;
 use quorumail_compose::{Message, Part};
 use quorumail_config::Config;
+use quorumail_locale::{Locale, translate};
 use quorumail_message::Domain;
 use quorumail_polling::coarse_sleep;
 use quorumail_store::{LoginHistory, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, QueueId, Timestamp};
@@ -25,6 +27,8 @@ pub(crate) const PROBE_REVISION: &str = "probe";
 const NEW_MILLIS: i64 = 30 * 24 * 3600 * 1000;
 /// A login is acted on for this long, which covers a change of leader.
 const RECENT_MILLIS: i64 = 3600 * 1000;
+/// The wait after a login, in which the user's browser stores its language.
+const SETTLE_MILLIS: i64 = 3000;
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs until cancelled. Does nothing unless the configuration has a `welcome` section.
@@ -70,12 +74,13 @@ fn due(groups: &Groups) -> Vec<Arc<MailboxRecord>> {
 
 fn is_due(logins: LoginHistory, now: Timestamp) -> bool {
     now < logins.since.plus_millis(NEW_MILLIS)
-        && logins.last.is_some_and(|last| now < last.plus_millis(RECENT_MILLIS))
+        && logins.last.is_some_and(|last| (SETTLE_MILLIS..RECENT_MILLIS).contains(&(now.0 - last.0)))
 }
 
 async fn send(groups: &Arc<Groups>, record: &MailboxRecord, letter: &Letter<'_>) -> Result<(), Error> {
     let id = derive_id("quorumail.io welcome message v1", &format!("{} {}", record.id.0, record.address));
-    let message = letter.compose(&record.address.to_string(), id, groups::now());
+    let locale = locale::of_mailbox(groups, record).await;
+    let message = letter.compose(&locale, &record.address.to_string(), id, groups::now());
     let mark = (SENT_KEY, Bytes::from_static(b"true"));
     Notice { id, mark, cause: "welcome", message }.deliver(groups, record).await
 }
@@ -88,18 +93,22 @@ struct Letter<'a> {
 }
 
 impl Letter<'_> {
-    fn compose(&self, to: &str, id: QueueId, now: Timestamp) -> Bytes {
+    fn compose(&self, locale: &Locale, to: &str, id: QueueId, now: Timestamp) -> Bytes {
         let Self { host, origin, text } = self;
         let own = if text.trim().is_empty() { String::new() } else { format!("{}\n\n", text.trim()) };
-        let body = format!(
-            "Welcome. Your mail address is {to}.\n\n{own}\
-             Read your mail in any browser:\n{origin}/mail/\n\n\
+        let greeting = translate!(locale, "Welcome. Your mail address is {to}.", to);
+        let links = translate!(
+            locale,
+            "Read your mail in any browser:\n{origin}/mail/\n\n\
              Set up your phone or mail program:\n{origin}/help/\n\n\
              Change your password, and turn on two-step verification:\n{origin}/account/\n\n\
              Learn to spot forged mail:\n{origin}/help/phishing\n\n\
-             Nobody who runs this service will ever ask for your password.\n"
+             Nobody who runs this service will ever ask for your password.\n",
+            origin
         );
-        let header = Message::notice("Mail system", host, to, id).subject("Welcome to your mailbox");
+        let header = Message::notice(&locale::system_name(locale), host, to, id)
+            .subject(translate!(locale, "Welcome to your mailbox"));
+        let body = locale.marked(&format!("{greeting}\n\n{own}{links}"));
         header.finish(now.0, Part::encoded_text("text/plain", &body)).into()
     }
 }
@@ -115,9 +124,10 @@ mod tests {
             since: Timestamp(0),
             last: last.map(Timestamp),
         };
-        assert!(is_due(logins(Some(5)), Timestamp(6)));
-        assert!(!is_due(logins(None), Timestamp(6)));
+        assert!(is_due(logins(Some(5)), Timestamp(5 + SETTLE_MILLIS)));
+        assert!(!is_due(logins(Some(5)), Timestamp(6)));
+        assert!(!is_due(logins(None), Timestamp(5 + SETTLE_MILLIS)));
         assert!(!is_due(logins(Some(5)), Timestamp(5 + RECENT_MILLIS)));
-        assert!(!is_due(logins(Some(NEW_MILLIS)), Timestamp(NEW_MILLIS)));
+        assert!(!is_due(logins(Some(NEW_MILLIS - SETTLE_MILLIS)), Timestamp(NEW_MILLIS)));
     }
 }

@@ -11,6 +11,7 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use quorumail_access::groups::{self, CommandFailure, Groups, INBOX};
+use quorumail_access::locale;
 use quorumail_authentication::from;
 use quorumail_calendars::{
     Account, Error, failures, incoming,
@@ -23,6 +24,7 @@ use quorumail_lists::{
     author::{logged_in, proven_organizer},
     token,
 };
+use quorumail_locale::{Locale, translate};
 use quorumail_message::Address;
 use quorumail_polling::poll_pause;
 use quorumail_quarantine::review::is_held_by_rule;
@@ -206,7 +208,8 @@ async fn try_send_page(pipeline: &Pipeline, mailbox: Arc<MailboxRecord>) -> Resu
     let home = pipeline.groups.home_of(&account.user);
     let deadline = Instant::now() + FIRST_ATTEMPTS_TIMEOUT;
     for pending in outbox::pending(&account).await.map_err(|error| error.to_string())? {
-        if let Some(mut mail) = pending.mail(pipeline.hostname.as_str()) {
+        let locale = locale::of_mailbox(&pipeline.groups, &account.user).await;
+        if let Some(mut mail) = pending.mail_in(&locale, pipeline.hostname.as_str()) {
             let (sender, content) = (mail.sender.address.clone(), std::mem::take(&mut mail.content));
             match pipeline.submit_once((home, mail.id), sender, mail.recipients.clone(), content.into()).await
             {
@@ -217,7 +220,7 @@ async fn try_send_page(pipeline: &Pipeline, mailbox: Arc<MailboxRecord>) -> Resu
                     }
                     if let Some((_, reason)) = waiting.first() {
                         mail.recipients = waiting.iter().map(|(address, _)| address.clone()).collect();
-                        report(pipeline, &mail, "sent yet", reason)
+                        report(pipeline, &mail, Setback::Delayed, reason)
                             .await
                             .map_err(|error| error.to_string())?;
                     }
@@ -227,7 +230,7 @@ async fn try_send_page(pipeline: &Pipeline, mailbox: Arc<MailboxRecord>) -> Resu
                     if pending.refused(&mail, &rejection.text).await == Err(Error::Unavailable) {
                         return Err(Error::Unavailable.to_string());
                     }
-                    report(pipeline, &mail, "sent", &rejection.to_string())
+                    report(pipeline, &mail, Setback::Refused, &rejection.to_string())
                         .await
                         .map_err(|error| error.to_string())?
                 }
@@ -265,15 +268,50 @@ async fn delayed(
     Vec::new()
 }
 
+#[derive(Clone, Copy)]
+enum Setback {
+    Refused,
+    Delayed,
+}
+
+/// The subject and the text of a notice about `mail`.
+fn wording(locale: &Locale, mail: &Mail, setback: Setback, reason: &str) -> (String, String) {
+    let subject = &mail.subject;
+    let recipients = mail.recipients.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    match setback {
+        Setback::Refused => (
+            translate!(locale, "Not sent: {subject}", subject),
+            translate!(
+                locale,
+                "Your calendar has the change, but the message to {recipients} was not sent:\n\n{reason}\n",
+                recipients,
+                reason
+            ),
+        ),
+        Setback::Delayed => (
+            translate!(locale, "Not sent yet: {subject}", subject),
+            translate!(
+                locale,
+                "Your calendar has the change, but the message to {recipients} was not sent yet:\n\n{reason}\n",
+                recipients,
+                reason
+            ),
+        ),
+    }
+}
+
 /// Notifies the sender that a message was refused, for example by a filter, or is delayed.
-async fn report(pipeline: &Pipeline, mail: &Mail, sent: &str, reason: &str) -> Result<(), CommandFailure> {
-    let (Mail { id, sender, subject, recipients, .. }, now) = (mail, groups::now());
-    let recipients = recipients.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let text = format!(
-        "Your calendar has the change, but the message to {recipients} was not {sent}:\n\n{reason}\n"
-    );
+async fn report(
+    pipeline: &Pipeline,
+    mail: &Mail,
+    setback: Setback,
+    reason: &str,
+) -> Result<(), CommandFailure> {
+    let (Mail { id, sender, .. }, now) = (mail, groups::now());
+    let locale = locale::of_mailbox(&pipeline.groups, sender).await;
+    let (subject, text) = wording(&locale, mail, setback, reason);
     let header = Message::notice("Mail Delivery System", &pipeline.hostname, &sender.address, id);
-    let message = header.subject(format!("Not {sent}: {subject}")).finish(now.0, Part::text(&text));
+    let message = header.subject(subject).finish(now.0, Part::text(&locale.marked(&text)));
     let append = Op::Append {
         mailbox: sender.id,
         folder: INBOX.to_owned(),

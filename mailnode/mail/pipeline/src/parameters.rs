@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorumail_access::groups;
+use quorumail_access::locale;
 use quorumail_authentication::{Outcome, Verdict, suspect};
 use quorumail_events::Generated;
 use quorumail_message::{
@@ -108,6 +109,7 @@ impl Pipeline {
             is_reply: false,
         };
         let (id, now) = (groups::random_queue_id(), groups::now());
+        let locale = locale::of_sender(&self.groups, sender).await;
         let report = Report {
             reporting_mta: &self.hostname,
             id: &id.to_string(),
@@ -117,7 +119,7 @@ impl Pipeline {
             recipients: &listed.iter().map(result).collect::<Vec<_>>(),
             original: body,
         }
-        .to_message_with(Action::Delivered, parameters);
+        .to_message_in(&locale, Action::Delivered, parameters);
         let report = self.signer.signed_report(directory, &self.hostname, report, now).await;
         // The list's view decides whether an unverified domain is local.
         let recipient =

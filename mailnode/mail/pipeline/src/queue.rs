@@ -724,6 +724,10 @@ impl Queue for DeliveryQueue {
         self.groups.directory().dsn_class(entry, sender) == QueueClass::Local
     }
 
+    async fn sender_locale(&self, sender: &Address) -> quorumail_locale::Locale {
+        quorumail_access::locale::of_sender(&self.groups, sender).await
+    }
+
     fn lacks_accounts(&self) -> bool {
         self.groups.directory().lacks_accounts(groups::now())
     }

@@ -6,8 +6,10 @@
 use askama::Template;
 use bytes::Bytes;
 use quorumail_access::groups::{self, INBOX};
+use quorumail_access::locale;
 use quorumail_compose::{Message, Part};
 use quorumail_events::{Generated, Stored};
+use quorumail_locale::{Locale, translate};
 use quorumail_message::Domain;
 use quorumail_store::{
     Applied, MAX_QUARANTINE_BATCH, MailboxId, MailboxRecord, OriginKind, QuarantineChange, QuarantineState,
@@ -28,16 +30,11 @@ struct Item {
 
 /// The content of a digest.
 struct Digest {
+    locale: Locale,
     mailbox: String,
     items: Vec<Item>,
     /// New messages beyond the listed ones.
     unlisted: usize,
-}
-
-#[derive(Template)]
-#[template(path = "digest.txt")]
-struct PlainText<'a> {
-    digest: &'a Digest,
 }
 
 #[derive(Template)]
@@ -49,21 +46,56 @@ struct Html<'a> {
 impl Digest {
     fn title(&self) -> String {
         match self.items.len() + self.unlisted {
-            1 => "1 new message in your quarantine".to_owned(),
-            count => format!("{count} new messages in your quarantine"),
+            1 => translate!(self.locale, "1 new message in your quarantine"),
+            count => translate!(self.locale, "{count} new messages in your quarantine", count),
         }
+    }
+
+    fn text(&self) -> String {
+        let Self { locale, mailbox, items, unlisted } = self;
+        let mut text = translate!(
+            locale,
+            "{title}\n\n\
+             Mail for {mailbox} was held because it may be unwanted or dangerous.\n\
+             To get a message, open its link and press \"Release\". If you do nothing, it is\n\
+             deleted when it expires. Sender addresses can be forged.\n",
+            title = self.title(),
+            mailbox,
+        );
+        for Item { summary: Summary { from, subject, received, expires, reason, .. }, link } in items {
+            text += &translate!(
+                locale,
+                "\nFrom:     {from}\nSubject:  {subject}\nReceived: {received}\nExpires:  {expires}\nReason:   {reason}\n",
+                from,
+                subject,
+                received,
+                expires,
+                reason = locale.phrase(reason),
+            );
+            text += &match link {
+                Some(link) => translate!(locale, "Release:  {link}\n", link),
+                None => translate!(locale, "Only an administrator can release this message.\n"),
+            };
+        }
+        if *unlisted > 0 {
+            text += &translate!(
+                locale,
+                "\nNot listed: {unlisted} more. Ask your administrator if you are missing a message.\n",
+                unlisted
+            );
+        }
+        locale.marked(&(text + &translate!(locale, "\nRelease links never ask for your password.")))
     }
 
     /// A `multipart/alternative` message (RFC 2046 5.1.4), marked as automatic (RFC 3834 5).
     fn to_message(&self, host: &Domain, id: QueueId, now: Timestamp) -> Bytes {
-        let texts = [
-            ("text/plain", PlainText { digest: self }.render()),
-            ("text/html", Html { digest: self }.render()),
+        let html = Html { digest: self }.render().expect("the template formats only strings and numbers");
+        let parts = [
+            Part::encoded_text("text/plain", &self.text()),
+            Part::encoded_text("text/html", &self.locale.page(&html)),
         ];
-        let parts = texts.map(|(media_type, text)| {
-            Part::encoded_text(media_type, &text.expect("the templates format only strings and numbers"))
-        });
-        let header = Message::notice("Mail quarantine", host, &self.mailbox, id).subject(self.title());
+        let sender = locale::sender_name(translate!(self.locale, "Mail quarantine"));
+        let header = Message::notice(&sender, host, &self.mailbox, id).subject(self.title());
         header.finish(now.0, Part::multipart("alternative", parts)).into()
     }
 }
@@ -166,14 +198,16 @@ impl Quarantine {
             listed.sort_by_key(|message| (message.hold_reason().needs_administrator(), message.score));
             listed.truncate(MAX_LISTED);
         }
+        let locale = locale::of_mailbox(&self.groups, mailbox).await;
         let items = listed.iter().map(|message| Item {
-            summary: Summary::new(mailbox, message, self.expiry(message)),
+            summary: self.summary_in(&locale, mailbox, message),
             link: (!message.hold_reason().needs_administrator()).then(|| self.link(&state.key, message)),
         });
         let digest = Digest {
             mailbox: mailbox.address.to_string(),
             items: items.collect(),
             unlisted: count - listed.len(),
+            locale,
         };
         Ok((count > 0).then_some((digest, through)))
     }
@@ -199,7 +233,8 @@ mod tests {
             link: link.map(str::to_owned),
         };
         let items = vec![item("<img src=x> \u{fc}", Some("https://h/one")), item("invoice", None)];
-        let digest = Digest { mailbox: "alice@example.org".to_owned(), items, unlisted: 3 };
+        let digest =
+            Digest { locale: Locale::default(), mailbox: "alice@example.org".to_owned(), items, unlisted: 3 };
 
         let message = digest.to_message(&"mail.example.org".parse().unwrap(), QueueId(1), Timestamp(0));
 

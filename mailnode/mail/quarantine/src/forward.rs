@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, Groups, WHOLE_READ_COPIES};
+use quorumail_access::locale;
 use quorumail_authentication::suspect;
 use quorumail_compose::{Message, Part};
 use quorumail_events::{Action, Generated, Handled};
+use quorumail_locale::translate;
 use quorumail_message::{Address, MailParameters, headers};
 use quorumail_screening::{
     assessment::{FIELD, without_assessment},
@@ -124,7 +126,7 @@ impl Quarantine {
             self.groups.directory().resolve_from(address, Some(&mailbox.address)) == Resolution::NotLocal
         };
         if suspect::is_marked(&message) && to.iter().any(is_remote) {
-            message = self.signed(self.attached(mailbox, id, &message)).await;
+            message = self.signed(self.attached(mailbox, id, &message).await).await;
         }
         message = headers::prepend(&released_field(), &message);
         let (change, kind) = if keep_copy {
@@ -146,11 +148,18 @@ impl Quarantine {
     }
 
     /// A notice with the message attached. Forwarded as it is, a forgery would pass SPF with our return path.
-    fn attached(&self, mailbox: &MailboxRecord, id: QueueId, message: &[u8]) -> Bytes {
-        let text = Part::text("The sender of the attached message could not be verified, and may be forged.");
-        let body = Part::multipart("mixed", [text, Part::verbatim("message/rfc822", message)]);
-        let header = Message::notice("Mail quarantine", &self.hostname, &mailbox.address, id);
-        header.subject("A message was released from the quarantine").finish(groups::now().0, body).into()
+    async fn attached(&self, mailbox: &MailboxRecord, id: QueueId, message: &[u8]) -> Bytes {
+        let locale = locale::of_mailbox(&self.groups, mailbox).await;
+        let text = translate!(
+            locale,
+            "The sender of the attached message could not be verified, and may be forged."
+        );
+        let parts = [Part::text(&locale.marked(&text)), Part::verbatim("message/rfc822", message)];
+        let sender = locale::sender_name(translate!(locale, "Mail quarantine"));
+        Message::notice(&sender, &self.hostname, &mailbox.address, id)
+            .subject(translate!(locale, "A message was released from the quarantine"))
+            .finish(groups::now().0, Part::multipart("mixed", parts))
+            .into()
     }
 
     /// One of our own notices, ready to be sent.

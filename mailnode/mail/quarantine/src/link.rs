@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use quorumail_access::groups;
+use quorumail_access::locale;
 use quorumail_store::{MailboxRecord, QuarantineKey, QuarantinedMessage, Timestamp};
 use quorumail_token::{Token, TokenError, compat};
 
@@ -51,14 +52,14 @@ impl Quarantine {
     /// What a link would release. Changes nothing.
     pub async fn inspect_link(&self, token: &str) -> Result<Summary, LinkError> {
         let (mailbox, message) = self.resolve(token).await?;
-        Ok(Summary::new(&mailbox, &message, self.expiry(&message)))
+        Ok(self.summary_in(&locale::of_mailbox(&self.groups, &mailbox).await, &mailbox, &message))
     }
 
     /// Releases the message of a link.
     pub async fn release_by_link(&self, token: &str) -> Result<Summary, LinkError> {
         let (mailbox, message) = self.resolve(token).await?;
         self.release(&mailbox, message.number, Releaser::User, None).await?;
-        Ok(Summary::new(&mailbox, &message, self.expiry(&message)))
+        Ok(self.summary_in(&locale::of_mailbox(&self.groups, &mailbox).await, &mailbox, &message))
     }
 
     async fn resolve(&self, token: &str) -> Result<(Arc<MailboxRecord>, QuarantinedMessage), LinkError> {

@@ -1,5 +1,6 @@
 //! What a signed-in user does with their own quarantine.
 
+use quorumail_locale::Locale;
 use quorumail_store::{MailboxRecord, QuarantinedMessage};
 
 use crate::{Quarantine, QuarantineError, Releaser, text::Summary};
@@ -15,7 +16,17 @@ impl Quarantine {
 
     /// A message as its recipient sees it.
     pub fn summary(&self, mailbox: &MailboxRecord, message: &QuarantinedMessage) -> Summary {
-        Summary::new(mailbox, message, self.expiry(message))
+        self.summary_in(&Locale::default(), mailbox, message)
+    }
+
+    /// The same, with the times as the recipient reads them.
+    pub fn summary_in(
+        &self,
+        locale: &Locale,
+        mailbox: &MailboxRecord,
+        message: &QuarantinedMessage,
+    ) -> Summary {
+        Summary::new(locale, mailbox, message, self.expiry(message))
     }
 
     /// Moves a message into the INBOX, unless it is [dangerous](QuarantineError::Dangerous).

@@ -9,8 +9,10 @@ use std::sync::{
 
 use bytes::Bytes;
 use quorumail_access::groups::{self, Groups};
+use quorumail_access::locale;
 use quorumail_compose::{Message, Part};
 use quorumail_events::Generated;
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{Address, Domain, MailParameters, headers};
 use quorumail_store::{
     CommandId, HoldReason, MailboxId, Op, OriginKind, QueueClass, QueueEntry, QueueId, QueueOrigin,
@@ -88,13 +90,14 @@ impl QueuedHold {
         };
         let (id, now, to) = (QueueId(self.id.0.rotate_left(32)), groups::now(), &account.address);
         let subject = defanged(&subject(&self.message));
+        let locale = locale::of_mailbox(groups, &account).await;
         let notice: Bytes = Message::default()
-            .from("Mail system", format!("postmaster@{hostname}"))
+            .from(&locale::system_name(&locale), format!("postmaster@{hostname}"))
             .to([to])
             .message_id(format!("{id}@{hostname}"))
             .auto_generated()
-            .subject(format!("Held for review: {subject}"))
-            .finish(now.0, Part::text(&self.text(kind, &subject)))
+            .subject(translate!(locale, "Held for review: {subject}", subject))
+            .finish(now.0, Part::text(&self.text(&locale, kind, &subject)))
             .into();
         let entry = QueueEntry {
             id,
@@ -123,26 +126,37 @@ impl QueuedHold {
         }
     }
 
-    fn text(&self, kind: OriginKind, subject: &str) -> String {
-        let (what, if_refused) = match kind {
-            OriginKind::Forwarded => {
-                ("A message that your mailbox forwards", "it goes to your inbox instead")
-            }
-            OriginKind::ForwardedCopy => ("A message that your mailbox forwards", "only your own copy stays"),
-            _ => ("Your message", "you get a failure notice"),
+    fn text(&self, locale: &Locale, kind: OriginKind, subject: &str) -> String {
+        let what = match kind {
+            OriginKind::Forwarded | OriginKind::ForwardedCopy => translate!(
+                locale,
+                "A message that your mailbox forwards is held by a mail rule until an administrator has reviewed it."
+            ),
+            _ => translate!(
+                locale,
+                "Your message is held by a mail rule until an administrator has reviewed it."
+            ),
         };
-        let mut to: String =
-            self.recipients.iter().take(NAMED_RECIPIENTS).map(|to| format!("To: {to}\n")).collect();
+        let if_refused = match kind {
+            OriginKind::Forwarded => {
+                translate!(locale, "If the administrator refuses it, it goes to your inbox instead.")
+            }
+            OriginKind::ForwardedCopy => {
+                translate!(locale, "If the administrator refuses it, only your own copy stays.")
+            }
+            _ => translate!(locale, "If the administrator refuses it, you get a failure notice."),
+        };
+        let named = self.recipients.iter().take(NAMED_RECIPIENTS);
+        let mut to: String = named.map(|to| translate!(locale, "To: {to}\n", to)).collect();
         if self.recipients.len() > NAMED_RECIPIENTS {
-            to += &format!("and {} more\n", self.recipients.len() - NAMED_RECIPIENTS);
+            to += &translate!(locale, "and {count} more\n", count = self.recipients.len() - NAMED_RECIPIENTS);
         }
-        format!(
-            "{what} is held by a mail rule until an administrator has reviewed it.\n\n\
-             Subject: {subject}\n{to}Queue ID: {}\n\n\
-             You do not need to send it again. If the administrator releases it, it is delivered.\n\
-             If the administrator refuses it, {if_refused}.\n",
-            self.id
-        )
+        locale.marked(&translate!(
+            locale,
+            "{what}\n\nSubject: {subject}\n{to}Queue ID: {id}\n\n\
+             You do not need to send it again. If the administrator releases it, it is delivered.\n{if_refused}\n",
+            what, subject, to, id = self.id, if_refused
+        ))
     }
 }
 
@@ -178,7 +192,7 @@ mod tests {
         let (sender, limit) = (Some("a@example.org"), "sending limit exceeded by a@example.org");
         assert!(held(sender, OriginKind::Submitted, &[limit]).is_none());
         let hold = held(sender, OriginKind::Submitted, &[limit, "rule mail/all/secrets"]).unwrap();
-        let text = hold.text(OriginKind::Submitted, "Offer");
+        let text = hold.text(&Locale::default(), OriginKind::Submitted, "Offer");
         assert!(text.contains("Subject: Offer\nTo: to1@example.net\nQueue ID"), "{text}");
         assert!(!text.contains("secrets"), "{text}");
     }

@@ -1,5 +1,6 @@
 //! How a quarantined message is shown to people. Its sender chose most of the text.
 
+use quorumail_locale::{Locale, translate};
 use quorumail_store::{HoldReason, MailboxRecord, QuarantinedMessage, Timestamp};
 
 /// A message as its recipient sees it in a digest and on a release page. Plain text; templates escape it.
@@ -15,14 +16,18 @@ pub struct Summary {
     pub received: String,
     /// When it is deleted.
     pub expires: String,
-    /// Why it is held.
+    /// Why it is held, in English.
     pub reason: String,
 }
 
 impl Summary {
-    pub(crate) fn new(mailbox: &MailboxRecord, message: &QuarantinedMessage, expiry: Timestamp) -> Self {
-        let or =
-            |text: &str, missing: &str| if text.is_empty() { missing.to_owned() } else { defanged(text) };
+    pub(crate) fn new(
+        locale: &Locale,
+        mailbox: &MailboxRecord,
+        message: &QuarantinedMessage,
+        expiry: Timestamp,
+    ) -> Self {
+        let or = |text: &str, missing: String| if text.is_empty() { missing } else { defanged(text) };
         let reason = match (message.hold_reason(), crate::score(message)) {
             (HoldReason::Recalled(_), _) => "Recalled by an administrator".to_owned(),
             (HoldReason::Spam, Some(score)) => format!("Probably spam (score {score:.1})"),
@@ -34,18 +39,13 @@ impl Summary {
         };
         Self {
             mailbox: mailbox.address.to_string(),
-            from: or(&message.from, "(no sender)"),
-            subject: or(&message.subject, "(no subject)"),
-            received: utc(message.received),
-            expires: utc(expiry),
+            from: or(&message.from, translate!(locale, "(no sender)")),
+            subject: or(&message.subject, translate!(locale, "(no subject)")),
+            received: locale.time(message.received.0),
+            expires: locale.time(expiry.0),
             reason,
         }
     }
-}
-
-fn utc(at: Timestamp) -> String {
-    let at = jiff::Timestamp::from_millisecond(at.0).unwrap_or(jiff::Timestamp::MAX);
-    at.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
 /// Breaks up URLs. Mail clients would turn them into links, next to ours, in a message that the user trusts.

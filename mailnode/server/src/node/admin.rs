@@ -17,6 +17,7 @@ use quorumail_admin::{
     keep::KeepService,
     list_digests::ListDigestService,
     list_entries::ListEntryService,
+    locales::LocaleService,
     mailbox_data::MailboxDataService,
     mailbox_policies::MailboxPolicyService,
     migration::{MigrationService, UserSettingsService},
@@ -138,6 +139,7 @@ fn router(
         .add_service(ProblemService::server(shared.config.node(), groups(), Arc::clone(&shared.internal_tls)))
         .add_service(GrowthService::server(groups()))
         .add_service(SearchIndexService::server(groups().store.clone()))
+        .add_service(LocaleService::server(groups()))
         .add_service(SkipService::server(groups()))
         .add_service(RenameService::server(groups()))
         .add_service(ExtensionService::server(groups()))

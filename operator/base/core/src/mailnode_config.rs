@@ -3,8 +3,11 @@
 //! The mailnode reads it with [`quorumail_config`], which owns the defaults and the validation. These types hold only
 //! the fields that resources can set, so the file keeps its text (and pods keep running) when a default changes.
 
-use quorumail_crds::mailcluster::{DmarcHandling, ProxyProtocol, Reports, Welcome};
+use quorumail_crds::mailcluster::{
+    DmarcHandling, ProxyProtocol, Reports, Welcome, organisation::Organisation,
+};
 use quorumail_crds::{MailCluster, extension::Extended};
+use quorumail_locale::ORGANISATION;
 use serde::{Deserialize, Serialize};
 
 use crate::filters_config::FiltersConfig;
@@ -35,6 +38,7 @@ pub fn variables(cluster: &Extended<MailCluster>) -> Vec<(&'static str, String)>
         (SUBJECT_CLAIM, sso.and_then(|sso| sso.subject_claim.clone())),
         (TRUST_UNVERIFIED, sso.filter(|sso| sso.trust_unverified_addresses).map(|_| "true".to_owned())),
         (OUTBOUND_LIMITS, limits.map(|limits| serde_json::json!(limits).to_string())),
+        (ORGANISATION, cluster.spec_extension.organisation.as_ref().map(Organisation::to_json)),
     ];
     all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }

@@ -37,8 +37,16 @@ const OBJECT_FIELDS: &str = "
 const OPEN_MAPS: [&str; 8] =
     ["labels", "matchLabels", "selector", "nodeSelector", "limits", "requests", "capacity", "endpoints"];
 /// No text below these is kept, whatever its field is called.
-const CLOSED: [&str; 7] =
-    ["autoReply", "folder", "httpHeaders", "identity", "options", "volumeAttributes", "welcome"];
+const CLOSED: [&str; 8] = [
+    "autoReply",
+    "folder",
+    "httpHeaders",
+    "identity",
+    "options",
+    "organisation",
+    "volumeAttributes",
+    "welcome",
+];
 
 /// Fields of the lines that our programs log.
 const LOG_FIELDS: &str = "

@@ -9,8 +9,10 @@ use quorumail_crds::{
     MailDomain, SupportDesk, SupportDeskSpec,
     compat::released,
     extension::Extended,
+    mailcluster::organisation,
     supportdesk::{Role, SupportDeskSpecExtension},
 };
+use quorumail_locale::{Locale, Organisation, Preferences};
 
 use crate::{Platform, Scope, assessment::covered_domains, records::Records};
 
@@ -27,6 +29,7 @@ pub struct Desk {
     pub scope: Scope,
     /// Kubernetes or `quorumail dev`.
     pub platform: Arc<dyn Platform>,
+    organisation: Arc<Organisation>,
     root_key: [u8; 32],
     default_url: Arc<str>,
     /// Only used for a tenant.
@@ -57,6 +60,7 @@ impl Desk {
             admin,
             scope,
             platform,
+            organisation: Arc::default(),
             root_key,
             default_url: "".into(),
             domains: Arc::default(),
@@ -69,6 +73,38 @@ impl Desk {
     pub fn with_default_url(mut self, url: &str) -> Self {
         self.default_url = url.into();
         self
+    }
+
+    /// Sets `spec.organisation` of the MailCluster.
+    #[must_use]
+    pub fn with_organisation(mut self, organisation: Option<&organisation::Organisation>) -> Self {
+        self.organisation =
+            Arc::new(organisation.map(|one| Organisation::parse(&one.to_json())).unwrap_or_default());
+        self
+    }
+
+    /// The organisation that runs the cluster.
+    pub fn organisation(&self) -> &Arc<Organisation> {
+        &self.organisation
+    }
+
+    /// The locale of these preferences. The organisation's language and the desk's zone stand in for what they lack.
+    pub fn locale(&self, preferences: Preferences) -> Locale {
+        let has_zone = !preferences.time_zone.is_empty();
+        let locale = Locale::new(&preferences.or(&self.organisation.preferences()));
+        if has_zone { locale } else { locale.in_zone(self.time_zone()) }
+    }
+
+    /// What is known of the user with this address. Mail must not fail for lack of that, so an error gives nothing.
+    pub(crate) async fn preferences_of(&self, address: &str) -> Preferences {
+        let mut preferences = Preferences::default();
+        if self.covers(address)
+            && let Ok(found) = self.admin.locale_preferences(address).await
+        {
+            (preferences.language, preferences.time_zone) = (found.language, found.time_zone);
+            preferences.browser_languages = found.browser_languages;
+        }
+        preferences
     }
 
     /// Sets the MailDomains of the cluster. A tenant covers those of its namespace that are served and verified.

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, error::Error, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
+use quorumail_access::locale;
 use quorumail_access::{
     auto_reply::{self, OutOfOffice},
     data::MailboxData,
@@ -14,6 +15,7 @@ use quorumail_access::{
 };
 use quorumail_calendars::Audience;
 use quorumail_lists::Lists;
+use quorumail_locale::{Locale, translate};
 use quorumail_proto::admin::SecureAccountResponse;
 use quorumail_store::{
     AclChange, HoldCause, MailboxRecord, Op, Rights, mailbox_data::AUTO_REPLY_ENABLED_KEY,
@@ -35,7 +37,8 @@ pub(super) async fn secure(
     passwords: &Passwords,
     account: &MailboxRecord,
 ) -> SecureAccountResponse {
-    let mut report = SecureAccountResponse::default();
+    let (mut report, locale) =
+        (SecureAccountResponse::default(), locale::of_mailbox(lists.groups(), account).await);
     tokio::join!(run_steps(lists, account, &mut report), tokio::time::sleep(SESSION_END_DELAY));
     report.failures.clear();
     run_steps(lists, account, &mut report).await;
@@ -44,8 +47,9 @@ pub(super) async fn secure(
     let (stopped, failures) = (report.stopped.len(), report.failures.len());
     tracing::info!(mailbox = %account.address, stopped, held = report.held, failures, "account secured");
     if stopped > 0 || report.held > 0 {
-        let text = notice(account, &report);
-        passwords.notify(account, rand::random(), "Your account was secured", &text, None).await;
+        let (subject, text) =
+            (translate!(locale, "Your account was secured"), notice(&locale, account, &report));
+        passwords.notify_in(&locale, account, rand::random(), (&subject, &text), None).await;
     }
     report
 }
@@ -142,19 +146,26 @@ async fn void_member_requests(lists: &Lists, account: &MailboxRecord) -> StepRes
     Ok(voided.iter().map(|entry| format!("Request to add {} to {}", entry.address, entry.list)).collect())
 }
 
-fn notice(account: &MailboxRecord, report: &SecureAccountResponse) -> String {
-    let mut text =
-        format!("Your mailbox {} was secured, because another person may have used it.\r\n", account.address);
+fn notice(locale: &Locale, account: &MailboxRecord, report: &SecureAccountResponse) -> String {
+    let mut text = translate!(
+        locale,
+        "Your mailbox {address} was secured, because another person may have used it.\n",
+        address = account.address
+    );
     if !report.stopped.is_empty() {
-        text += &format!(
-            "\r\nThese settings were switched off:\r\n\r\n  {}\r\n\r\n\
-             Check each on your account page before you turn it on again.\r\n\
-             Delete any filter rule that you did not create.\r\n",
-            report.stopped.join("\r\n  ")
+        text += &translate!(
+            locale,
+            "\nThese settings were switched off:\n\n  {settings}\n\n\
+             Check each on your account page before you turn it on again.\n\
+             Delete any filter rule that you did not create.\n",
+            settings = Vec::from_iter(report.stopped.iter().map(|one| locale.phrase(one))).join("\n  ")
         );
     }
     if report.held > 0 {
-        text += "\r\nMail that was waiting to be sent is held. Your mail administrator can release it.\r\n";
+        text += &translate!(
+            locale,
+            "\nMail that was waiting to be sent is held. Your mail administrator can release it.\n"
+        );
     }
     text
 }

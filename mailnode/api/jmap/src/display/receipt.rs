@@ -10,6 +10,7 @@ use axum::{
     response::Response,
 };
 use bytes::Bytes;
+use quorumail_access::locale;
 use quorumail_access::{
     emails::Email,
     groups,
@@ -17,6 +18,7 @@ use quorumail_access::{
     read_scope,
 };
 use quorumail_compose::{Message, Part};
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{
     Address, MailParameters,
     headers::{has_field, header_section, message_id},
@@ -186,7 +188,9 @@ async fn send(account: &Account, user: &User, pending: &Pending) -> Result<(), P
     let hash = blake3::hash(format!("read receipt {} {}", account.mailbox_id.0, pending.email.id).as_bytes());
     let id = hash.as_bytes().iter().take(16).fold(0, |id, byte| (id << 8) | u128::from(*byte));
     let message_id = format!("receipt.{id:032x}@{}", jmap.hostname);
-    let body = Bytes::from(compose(&pending.header, &pending.from, to, &message_id, groups::now().0));
+    let locale = locale::of_mailbox(&jmap.groups, &user.account).await;
+    let body =
+        Bytes::from(compose(&locale, &pending.header, &pending.from, to, &message_id, groups::now().0));
     let envelope = Envelope {
         remote: user.client,
         helo: jmap.hostname.to_string(),
@@ -214,7 +218,14 @@ fn refusal(rejection: Rejection) -> Problem {
 }
 
 /// RFC 8098 3. Of the original, only the subject and the identifiers are returned.
-fn compose(original: &[u8], from: &Address, to: &[Address], id: &str, now_millis: i64) -> Vec<u8> {
+fn compose(
+    locale: &Locale,
+    original: &[u8],
+    from: &Address,
+    to: &[Address],
+    id: &str,
+    now_millis: i64,
+) -> Vec<u8> {
     let is_plain = |text: &String| {
         (1..=MAX_QUOTED).contains(&text.len()) && text.bytes().all(|byte| (b' '..=b'~').contains(&byte))
     };
@@ -229,13 +240,16 @@ fn compose(original: &[u8], from: &Address, to: &[Address], id: &str, now_millis
     ];
     let fields: String = fields.into_iter().flatten().collect();
     let subject: String = headers::subject(original).chars().take(MAX_QUOTED).collect();
-    let text =
-        format!("Your message to {from} was displayed. That does not prove that it was read or understood.");
+    let text = translate!(
+        locale,
+        "Your message to {from} was displayed. That does not prove that it was read or understood.",
+        from
+    );
     let parts = [Part::text(&text), Part::verbatim("message/disposition-notification", fields.into_bytes())];
     let mut message = Message::default()
         .from("", from)
         .to(to)
-        .subject(format!("Read: {subject}"))
+        .subject(translate!(locale, "Read: {subject}", subject))
         .message_id(id)
         .field("Auto-Submitted", "auto-replied");
     if let Some(id) = &original_id {
@@ -285,7 +299,7 @@ mod tests {
     fn a_receipt_names_the_message_and_asks_for_nothing() {
         let original = format!("{ASKS}Message-ID: <1@example.net>\r\nSubject: =?utf-8?q?a=0D=0ABcc:_b?=\r\n");
         let [from, to] = ["bob@example.org", "ann@example.net"].map(|text| text.parse::<Address>().unwrap());
-        let raw = compose(original.as_bytes(), &from, &[to], "2@example.org", 0);
+        let raw = compose(&Locale::default(), original.as_bytes(), &from, &[to], "2@example.org", 0);
         let root = Structure::of(&raw).root;
         assert_eq!(root.media_type, "multipart/report");
         assert_eq!(

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use quorumail_access::locale;
 use quorumail_access::{
     data::MailboxData,
     groups::{self, CommandFailure, Groups, INBOX},
@@ -15,6 +16,7 @@ use quorumail_calendars::{
 };
 use quorumail_compose::{Message, Part};
 use quorumail_events::{Generated, Stored};
+use quorumail_locale::translate;
 use quorumail_store::{
     CommandId, Flags, MailboxId, MailboxRecord, Op, QueueId,
     mailbox_data::{PUSH_KEY, SETTINGS_KEY},
@@ -148,12 +150,16 @@ async fn mail(jmap: &Jmap, user: &MailboxRecord, reminder: &Reminder) -> bool {
         return false;
     }
     let hash = quorumail_text::content_hash(format!("reminder {} {}", user.id.0, reminder.id).as_bytes());
-    let (id, now, start) = (QueueId(u128::from_be_bytes(hash)), groups::now(), reminder.start_text());
-    let title = if reminder.title.is_empty() { "(no title)" } else { reminder.title.as_str() };
-    let place = if reminder.location.is_empty() { "" } else { "\nWhere: " };
-    let text = format!("{title}\n\nWhen: {start}{place}{}\n", reminder.location);
-    let message = Message::notice("Calendar", &jmap.hostname, &user.address, id)
-        .subject(format!("Reminder: {title}"))
+    let locale = locale::of_mailbox(&jmap.groups, user).await;
+    let (id, now, time) = (QueueId(u128::from_be_bytes(hash)), groups::now(), reminder.start_in(&locale));
+    let title =
+        if reminder.title.is_empty() { translate!(locale, "(no title)") } else { reminder.title.clone() };
+    let mut text = translate!(locale, "{title}\n\nWhen: {time}\n", title, time);
+    if !reminder.location.is_empty() {
+        text += &translate!(locale, "Where: {place}\n", place = reminder.location);
+    }
+    let message = Message::notice(&translate!(locale, "Calendar"), &jmap.hostname, &user.address, id)
+        .subject(translate!(locale, "Reminder: {title}", title))
         .finish(now.0, Part::encoded_text("text/plain", &text));
     let append = Op::Append {
         mailbox: user.id,

@@ -10,9 +10,7 @@ pub(crate) fn bytes(bytes: u64) -> String {
 
 /// A time such as `3 Feb 2027, 14:05 UTC`, in the user's time zone and as the user's region writes it.
 pub(crate) fn time(at: Timestamp) -> String {
-    let at = jiff::Timestamp::from_millisecond(at.0).unwrap_or(jiff::Timestamp::MAX);
-    let locale = crate::locale::current();
-    at.to_zoned(locale.zone).strftime(locale.time_layout).to_string()
+    crate::locale::current().time(at.0)
 }
 
 /// A number with its noun, such as `1 message` or `2 messages`.

@@ -13,8 +13,9 @@ use std::sync::Arc;
 
 use axum::{Router, extract::DefaultBodyLimit, middleware, response::Redirect, routing::get};
 use quorumail_access::{auth::Authenticator, groups::Groups, mailbox::Mailboxes, password_change::Passwords};
+use quorumail_locale::Organisation;
 use quorumail_message::Domain;
-use quorumail_pages::asset;
+use quorumail_pages::{asset, localisation};
 use quorumail_pipeline::Pipeline;
 use quorumail_quarantine::Quarantine;
 use quorumail_session::Gate;
@@ -87,6 +88,7 @@ pub fn routes(portal: Arc<Portal>) -> Router {
             get(asset::handler(asset::JAVASCRIPT, asset::PASSKEY_SCRIPT, CACHE_SECONDS)),
         )
         .route("/account/icon.svg", get(asset::handler(asset::SVG, ICON, CACHE_SECONDS)))
+        .route("/account/logo", get(async || localisation::logo(Organisation::of_node())))
         .route("/account/{*unknown}", not_found())
         .layer(middleware::from_fn(flash::clear_once_shown))
         .route_layer(middleware::from_fn(crate::locale::localise))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::http::StatusCode;
 use quorumail_access::{mail_settings, support};
+use quorumail_locale::{Locale, translate};
 use quorumail_message::Address;
 use quorumail_store::{Forwarding, MAX_USER_FORWARDED_TO, Resolution};
 use serde::Deserialize;
@@ -90,27 +91,61 @@ pub(super) fn target(visit: &Visit, text: &str) -> Result<Address, PageError> {
     }
 }
 
+/// What a notice reports.
+pub(super) enum ForwardingChange {
+    /// The mailbox's own forwarding, or its end.
+    Mailbox(Option<Forwarding>),
+    /// The new targets of filters.
+    Filters(Vec<String>),
+}
+
+impl ForwardingChange {
+    fn text(&self, locale: &Locale) -> String {
+        match self {
+            Self::Mailbox(None) => translate!(locale, "Mail is no longer forwarded."),
+            Self::Mailbox(Some(forwarding)) => {
+                let targets = joined(&forwarding.to).replace(", ", ",\n");
+                if forwarding.keep_copy {
+                    translate!(locale, "Mail is now forwarded to {targets},\nkeeping a copy.", targets)
+                } else {
+                    translate!(
+                        locale,
+                        "Mail is now forwarded to {targets},\nwithout keeping a copy.",
+                        targets
+                    )
+                }
+            }
+            Self::Filters(targets) => {
+                translate!(locale, "A filter now forwards mail to\n{targets}.", targets = targets.join(",\n"))
+            }
+        }
+    }
+}
+
 /// Runs a change of forwarding that returns what it changed, and leaves a notice of that in the INBOX. It runs in a
 /// task of its own, so that a client cannot avoid the notice by disconnecting.
 pub(super) async fn with_notice(
     visit: &Visit,
-    change: impl Future<Output = Result<Option<String>, PageError>> + Send + 'static,
+    change: impl Future<Output = Result<Option<ForwardingChange>, PageError>> + Send + 'static,
 ) -> Result<(), PageError> {
-    let (portal, user) = (Arc::clone(&visit.portal), visit.user.clone());
+    let (portal, user, locale) = (Arc::clone(&visit.portal), visit.user.clone(), crate::locale::current());
     let task = tokio::spawn(async move {
-        let Some(what) = change.await? else { return Ok(()) };
-        tracing::info!(mailbox = %user.account.address, client = %user.client, change = what, "forwarding changed");
-        let text = format!(
-            "The forwarding of your mailbox {} was changed on the account page,\r\nfrom the IP address {}.\r\n\r\n\
-             {what}\r\n\r\n\
-             If this was not you, change your password, check the forwarding and the filters\r\n\
-             on your account page, and contact your support desk or mail administrator.\r\n",
-            user.account.address, user.client,
+        let Some(change) = change.await? else { return Ok(()) };
+        let (address, client) = (&user.account.address, user.client);
+        tracing::info!(mailbox = %address, %client, change = change.text(&Locale::default()), "forwarding changed");
+        let text = translate!(
+            locale,
+            "The forwarding of your mailbox {address} was changed on the account page,\n\
+             from the IP address {client}.\n\n\
+             {what}\n\n\
+             If this was not you, change your password, check the forwarding and the filters\n\
+             on your account page, and contact your support desk or mail administrator.\n",
+            address,
+            client,
+            what = change.text(&locale),
         );
-        portal
-            .passwords
-            .notify(&user.account, rand::random(), "Your forwarding was changed", &text, None)
-            .await;
+        let subject = translate!(locale, "Your forwarding was changed");
+        portal.passwords.notify_in(&locale, &user.account, rand::random(), (&subject, &text), None).await;
         Ok::<(), PageError>(())
     });
     task.await.unwrap_or_else(|_| Err(PageError::unavailable()))
@@ -154,15 +189,11 @@ pub(super) async fn save(Submitted(visit, form): Submitted<Form>) -> PageResult 
 
 async fn store(visit: &Visit, form: &Form) -> Result<(), PageError> {
     let wanted = if form.stop { None } else { Some(parse(visit, form).await?) };
-    let what = match &wanted {
-        Some(wanted) => format!("Mail is now forwarded to {}.", describe(wanted).replace(", ", ",\r\n")),
-        None => "Mail is no longer forwarded.".to_owned(),
-    };
     let (groups, mailbox) = (Arc::clone(&visit.portal.groups), visit.user.account.id);
     let change = async move {
         let is_changed =
             mail_settings::change(&groups, mailbox, |own| own.forwarding.clone_from(&wanted)).await?;
-        Ok(is_changed.then_some(what))
+        Ok(is_changed.then_some(ForwardingChange::Mailbox(wanted)))
     };
     with_notice(visit, change).await
 }

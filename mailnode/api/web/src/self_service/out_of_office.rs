@@ -128,12 +128,12 @@ async fn store(visit: &Visit, form: &Form) -> Result<String, PageError> {
 }
 
 fn own_zone() -> Option<String> {
-    crate::locale::current().zone.iana_name().filter(|name| *name != "UTC").map(str::to_owned)
+    crate::locale::current().zone().iana_name().filter(|name| *name != "UTC").map(str::to_owned)
 }
 
 fn zone(offset_minutes: i32) -> Option<TimeZone> {
     if offset_minutes == OWN_ZONE {
-        return Some(crate::locale::current().zone);
+        return Some(crate::locale::current().zone().clone());
     }
     Offset::from_seconds(offset_minutes.checked_mul(60)?).ok().map(TimeZone::fixed)
 }

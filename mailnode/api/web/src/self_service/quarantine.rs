@@ -56,13 +56,10 @@ pub(super) async fn show(visit: Visit, query: Fields) -> PageResult {
         .map_err(refusal)?;
     let newest = held.iter().rev().map(|(_, message)| message).filter(|message| message.number < before);
     let newest: Vec<_> = newest.take(PAGE_SIZE + 1).collect();
+    let locale = crate::locale::current();
     let rows = newest.iter().take(PAGE_SIZE).map(|message| Row {
         id: MessageId::of(message).to_string(),
-        summary: Summary {
-            received: format::time(message.received),
-            expires: format::time(quarantine.expiry(message)),
-            ..quarantine.summary(account, message)
-        },
+        summary: quarantine.summary_in(&locale, account, message),
         is_dangerous: message.hold_reason().needs_administrator(),
         is_recalled: message.hold_reason().recall().is_some(),
     });

@@ -1,4 +1,4 @@
-// Decides whose dates, clocks and weeks the user gets. The account pages do the same in `web/src/locale/region.rs`.
+// Decides whose dates, clocks and weeks the user gets. The server does the same in `locale/src/region.rs`.
 
 import { isRightToLeft } from "./direction.js";
 

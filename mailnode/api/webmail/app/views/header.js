@@ -90,16 +90,18 @@ function SearchField({ app }) {
 /** @param {{drawerOpen: boolean, onToggleDrawer: () => void}} props */
 export function Header({ drawerOpen, onToggleDrawer }) {
   const { username, capabilities } = currentSession();
-  const { accountUrl, helpUrl } = capabilities[WEBMAIL];
+  const { accountUrl, helpUrl, organisation = {} } = capabilities[WEBMAIL];
   const app = currentApp();
   const drawer = t(app ? `${app}.collections` : "folder.all");
   const toggle = { "aria-label": drawer, "aria-expanded": drawerOpen, onClick: onToggleDrawer };
-  const logo = h(Icon, { name: app === "contacts" ? "user" : app ?? "unread" });
+  const logo = organisation.logoUrl
+    ? h("img", { class: "own-logo", src: organisation.logoUrl, alt: "" })
+    : h("span", { class: "logo" }, h(Icon, { name: app === "contacts" ? "user" : app ?? "unread" }));
   const help = t("account.help");
   return h("header", { class: "header" },
     h("button", { type: "button", class: "icon-button drawer-toggle", ...toggle }, h(Icon, { name: "menu" })),
     h("a", { class: "brand", href: app ? `#app=${app}` : "#" },
-      h("span", { class: "logo" }, logo), t(`${app ?? "app"}.title`)),
+      logo, h("bdi", null, organisation.name || t(`${app ?? "app"}.title`))),
     h(SearchField, { key: app, app }),
     h("span", { class: "spacer" }),
     h("a", { class: "icon-button wide-only", href: helpUrl, title: help, "aria-label": help },

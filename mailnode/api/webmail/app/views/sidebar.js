@@ -11,7 +11,7 @@ import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
 import { openComposer } from "../compose/open.js";
 import { formatNumber, formatSize } from "../format.js";
-import { ownAccountId, session } from "../jmap/client.js";
+import { WEBMAIL, currentSession, ownAccountId, session } from "../jmap/client.js";
 import { deletePermanently, folderTarget, markRead, moveTo } from "../mail/commands.js";
 import { changeFolders, folders, foldersOf, mayContain, quota } from "../mail/folders.js";
 import { FLAGGED_SEARCH, folderRoute, view } from "../mail/view.js";
@@ -227,6 +227,13 @@ export function Drawer({ label, isDrawer, onClose, children }) {
   return h("nav", { ref, class: "sidebar", "aria-label": label, onKeyDown, onClick }, children, h(Apps, null));
 }
 
+function LegalLinks() {
+  /** @type {{label: string, url: string}[]} */
+  const links = currentSession().capabilities[WEBMAIL].organisation?.links ?? [];
+  return links.length > 0 && h("p", { class: "legal" },
+    links.map(({ label, url }) => h("a", { href: url, target: "_blank", rel: "noreferrer", dir: "auto" }, label)));
+}
+
 /** @param {{isDrawer: boolean, onClose: () => void}} props */
 export function Sidebar({ isDrawer, onClose }) {
   useStore(folders);
@@ -238,5 +245,6 @@ export function Sidebar({ isDrawer, onClose }) {
       accounts.map(([id, { name }]) => h(AccountFolders, { key: id, accountId: id, name })),
       h(LabelList, null)),
     h(QuotaMeter, null),
+    h(LegalLinks, null),
     h(Splitter, { name: "sidebar" }));
 }

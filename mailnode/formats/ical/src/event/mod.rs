@@ -4,6 +4,7 @@ mod exceptions;
 
 use std::collections::{HashMap, HashSet};
 
+use quorumail_locale::{Locale, translate};
 use serde::{Deserialize, Serialize};
 
 pub use self::exceptions::{end_before, exclude, following, predecessor};
@@ -424,17 +425,23 @@ fn set_attendees(
 
 /// The time of an occurrence in English, in the zone that it was written in.
 pub fn describe(series: &Series<'_>, entry: &Component) -> Option<String> {
+    describe_in(&Locale::default(), series, entry)
+}
+
+/// [`describe`] in a user's language and region. The zone stays that of the event.
+pub fn describe_in(locale: &Locale, series: &Series<'_>, entry: &Component) -> Option<String> {
     let (first, zone) = (series.first_of(entry, &Zone::UTC)?, series.start_of(entry)?.zone);
     let name = entry.get("DTSTART")?.parameter("TZID").or(zone.as_ref().map(|_| "UTC"));
     let [start, end] = [first.start, first.end - i64::from(first.is_all_day)]
         .map(|time| zone.as_ref().map_or(time, |zone| zone.to_local(time)));
     let is_one_day = start.div_euclid(DAY) == end.div_euclid(DAY);
-    let pattern = if first.is_all_day { "%a %-d %b %Y" } else { "%a %-d %b %Y, %H:%M" };
-    let text = time::strftime(start, pattern);
-    let text = match (first.is_all_day, is_one_day) {
-        (true, true) => text,
-        (false, true) => format!("{text} to {}", time::strftime(end, "%H:%M")),
-        (_, false) => format!("{text} to {}", time::strftime(end, pattern)),
+    let pattern = locale.appointment_layout(!first.is_all_day);
+    let start = time::strftime(start, &pattern);
+    let end = time::strftime(end, if is_one_day { locale.clock_layout() } else { &pattern });
+    let text = if first.is_all_day && is_one_day {
+        start
+    } else {
+        translate!(locale, "{start} to {end}", start, end)
     };
     Some(name.map_or(text.clone(), |name| format!("{text} ({name})")))
 }

@@ -17,6 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorumail_access::locale;
 use quorumail_access::{
     data::MailboxData,
     groups::{self, Groups, INBOX},
@@ -239,8 +240,9 @@ impl Warner {
         let hash = blake3::derive_key("quorumail.io quota warning v1", &crossing);
         let id = u128::from_le_bytes(std::array::from_fn(|index| hash[index]));
         let now = groups::now();
+        let locale = locale::of_mailbox(&self.groups, record).await;
         let message =
-            warning::compose(&record.address, usage, record.quota, &self.hostname, QueueId(id), now);
+            warning::compose(&locale, &record.address, usage, record.quota, &self.hostname, QueueId(id), now);
         let append = Op::Append {
             mailbox: record.id,
             folder: INBOX.to_owned(),

@@ -1,13 +1,18 @@
 //! The text of a quota warning.
 
 use bytes::Bytes;
+use quorumail_access::locale::system_name;
 use quorumail_compose::{Message, Part};
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{Address, Domain};
 use quorumail_store::{QueueId, Quota, Timestamp, Usage};
 
 use super::level::{Limit, fullness};
 
-const ADVICE: &str = "\
+fn advice(locale: &Locale) -> String {
+    translate!(
+        locale,
+        "\
 To make room:
 
   1. Empty your Trash and Junk folders. Mail in them still counts.
@@ -20,10 +25,13 @@ If you need more room, ask your mail administrator.
 
 This message was sent automatically. It contains no links, and your mail
 administrator does not need your password to give you more room.
-";
+"
+    )
+}
 
 /// A plain-text message, marked as automatic (RFC 3834 5).
 pub(super) fn compose(
+    locale: &Locale,
     to: &Address,
     usage: Usage,
     quota: Quota,
@@ -33,18 +41,47 @@ pub(super) fn compose(
 ) -> Bytes {
     let (percent, limit) = fullness(usage, quota);
     let used = match limit {
-        Limit::Bytes => format!("It uses {} of {}.", size(usage.bytes), size(quota.bytes)),
-        Limit::Messages => {
-            format!("It holds {} messages, and the limit is {}.", usage.messages, quota.messages)
-        }
+        Limit::Bytes => translate!(
+            locale,
+            "It uses {used} of {limit}.",
+            used = size(usage.bytes),
+            limit = size(quota.bytes)
+        ),
+        Limit::Messages => translate!(
+            locale,
+            "It holds {used} messages, and the limit is {limit}.",
+            used = usage.messages,
+            limit = quota.messages
+        ),
     };
-    let (state, consequence) = match percent {
-        100.. => ("full".to_owned(), "You cannot receive new mail or save sent mail until you make room."),
-        _ => (format!("{percent}% full"), "Once it is full, you cannot receive new mail or save sent mail."),
+    let (subject, state) = match percent {
+        100.. => (
+            translate!(locale, "Your mailbox is full"),
+            translate!(
+                locale,
+                "Your mailbox {to} is full.\n{used}\n\n\
+                 You cannot receive new mail or save sent mail until you make room.",
+                to,
+                used
+            ),
+        ),
+        _ => (
+            translate!(locale, "Your mailbox is {percent}% full", percent),
+            translate!(
+                locale,
+                "Your mailbox {to} is {percent}% full.\n{used}\n\n\
+                 Once it is full, you cannot receive new mail or save sent mail.",
+                to,
+                percent,
+                used
+            ),
+        ),
     };
-    let text = format!("Your mailbox {to} is {state}.\n{used}\n\n{consequence}\n\n{ADVICE}");
-    let header = Message::notice("Mail system", host, to, id).subject(format!("Your mailbox is {state}"));
-    header.finish(now.0, Part::text(&text)).into()
+    let text = locale.marked(&format!("{state}\n\n{}", advice(locale)));
+    Message::notice(&system_name(locale), host, to, id)
+        .subject(subject)
+        .finish(now.0, Part::text(&text))
+        .into()
 }
 
 /// In the units that mail clients show: 1 KB is 1,024 bytes.
@@ -64,7 +101,10 @@ mod tests {
         let (to, host) = ("alice@example.org".parse().unwrap(), "mail.example.org".parse().unwrap());
         let text = |bytes, messages| {
             let (usage, quota) = (Usage { bytes, messages }, Quota { bytes: 10 << 30, messages: 100 });
-            String::from_utf8(compose(&to, usage, quota, &host, QueueId(1), Timestamp(0)).to_vec()).unwrap()
+            String::from_utf8(
+                compose(&Locale::default(), &to, usage, quota, &host, QueueId(1), Timestamp(0)).to_vec(),
+            )
+            .unwrap()
         };
         let large = text(17 << 29, 1);
         assert!(large.contains("Subject: Your mailbox is 85% full\r\n"), "{large}");

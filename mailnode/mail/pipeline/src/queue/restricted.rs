@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorumail_access::locale;
 use quorumail_access::{
     data::MailboxData,
     groups::{self, CommandFailure},
@@ -12,6 +13,7 @@ use quorumail_access::{
 use quorumail_authentication::suspect;
 use quorumail_compose::{Message, Part};
 use quorumail_events::Generated;
+use quorumail_locale::{Locale, translate};
 use quorumail_message::{Address, MailParameters, headers};
 use quorumail_screening::Verdict;
 use quorumail_sieve::TrackingKey;
@@ -67,18 +69,21 @@ impl Restriction {
     }
 
     /// The text of a notice. It quotes nothing that the sender chose.
-    fn notice(self, mailbox: &Address) -> String {
+    fn notice(self, locale: &Locale, mailbox: &Address) -> String {
         let reason = match self {
-            Self::Spam => "It is probably spam.",
-            Self::NoSender => "It is a bounce or an automatic reply.",
-            Self::Suspect => "Its sender could not be verified, and may be forged.",
-            Self::Rule => "A mail rule of the organisation does not allow it.",
+            Self::Spam => translate!(locale, "It is probably spam."),
+            Self::NoSender => translate!(locale, "It is a bounce or an automatic reply."),
+            Self::Suspect => translate!(locale, "Its sender could not be verified, and may be forged."),
+            Self::Rule => translate!(locale, "A mail rule of the organisation does not allow it."),
         };
-        format!(
+        locale.marked(&translate!(
+            locale,
             "A message for {mailbox} was not forwarded to you.\n{reason}\n\n\
              It is waiting in that mailbox. Sign in to read it, or ask your administrator.\n\
-             You get this notice at most once a day, so more messages may be waiting.\n"
-        )
+             You get this notice at most once a day, so more messages may be waiting.\n",
+            mailbox,
+            reason
+        ))
     }
 }
 
@@ -161,13 +166,14 @@ impl Outbox<'_> {
         }
         let (command, host, address) = (derive(command, "notice"), &queue.hostname, &mailbox.address);
         let id = QueueId(command.0);
+        let locale = locale::of_mailbox(&queue.groups, mailbox).await;
         let message = Message::default()
-            .from("Mail system", format!("postmaster@{host}"))
+            .from(&locale::system_name(&locale), format!("postmaster@{host}"))
             .to([address])
             .message_id(format!("{id}@{host}"))
             .auto_generated()
-            .subject(format!("Mail is waiting in {address}"))
-            .finish(now.0, Part::text(&restriction.notice(address)));
+            .subject(translate!(locale, "Mail is waiting in {address}", address))
+            .finish(now.0, Part::text(&restriction.notice(&locale, address)));
         let directory = queue.groups.directory();
         let message = queue.signer.signed_report(&directory, host, message.into(), now).await;
         let mut to = to.to_vec();

@@ -15,6 +15,7 @@ mod inspect;
 mod keep;
 mod list_digests;
 mod list_entries;
+mod locales;
 mod mailbox_data;
 mod mailbox_policies;
 mod migration;

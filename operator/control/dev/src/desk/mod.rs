@@ -95,6 +95,7 @@ fn desks(
         let desk = Desk::from_extended(resource, admin.clone(), scope, platform, &ca_key);
         desks.push(
             desk.with_default_url(&snapshot.url)
+                .with_organisation(snapshot.organisation.as_ref())
                 .with_staff_renames(&all)
                 .with_domains(all.domains.iter().map(|domain| &domain.resource)),
         );

@@ -82,6 +82,8 @@ pub(crate) struct Snapshot {
     /// Base URL of the console.
     pub(crate) url: String,
     pub(crate) cluster: Arc<MailCluster>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) organisation: Option<quorumail_crds::mailcluster::organisation::Organisation>,
     pub(crate) domains: Vec<Arc<Extended<MailDomain>>>,
     pub(crate) mailboxes: Vec<Arc<Extended<Mailbox>>>,
     pub(crate) lists: Vec<Arc<Extended<MailingList>>>,
@@ -140,7 +142,8 @@ impl Snapshot {
         });
         let (cluster, secrets) = (Arc::new(cluster(resources)), secrets(resources));
         let desks = Vec::new();
-        let mut snapshot = Self { url, cluster, domains, mailboxes, lists, desks, secrets };
+        let organisation = resources.clusters.first().and_then(|one| one.spec_extension.organisation.clone());
+        let mut snapshot = Self { url, cluster, organisation, domains, mailboxes, lists, desks, secrets };
         snapshot.assess(&resources.desks, &tenancy, now);
         snapshot
     }

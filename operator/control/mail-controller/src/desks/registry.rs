@@ -163,6 +163,9 @@ impl Builder {
                     let domains = own.domains.iter().map(|domain| &domain.resource);
                     snapshot.desks.push(
                         desk.with_default_url(&self.default_url)
+                            .with_organisation(
+                                self.stores.extended(&cluster).spec_extension.organisation.as_ref(),
+                            )
                             .with_staff_renames(&own)
                             .with_domains(domains),
                     );

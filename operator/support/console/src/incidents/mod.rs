@@ -31,7 +31,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/incidents/{name}", viewer, detail::show),
         Route::post("/incidents/{name}", agent, detail::act),
         Route::post("/incidents/{name}/mail", agent, detail::mail_all),
-        Route::get("/status/", Access::Public, status::page),
+        Route::get("/status/", Access::Public, status::page).localised(),
         Route::get("/status/feed.atom", Access::Public, status::feed),
         Route::post("/alertmanager", Access::Token, alertmanager),
     ]

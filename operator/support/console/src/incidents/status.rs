@@ -1,7 +1,7 @@
 //! The public status page and its Atom feed (RFC 4287).
 //!
-//! Everybody loads the page at once during an outage, so both are rendered at most every few seconds for each desk. If
-//! that fails, the last rendering is served, with its time.
+//! Everybody loads the page at once during an outage, so both are rendered at most every few seconds for each desk and
+//! locale. If that fails, the last rendering is served, with its time.
 
 use std::{
     collections::BTreeMap,
@@ -17,6 +17,7 @@ use quorumail_desk::{
     incidents::public::{self, ComponentStatus, Condition, Event, Stage, Status},
     uptime::Availability,
 };
+use quorumail_locale::translate;
 
 use crate::{Page, PageError, PageResult, Visitor, render};
 
@@ -29,8 +30,10 @@ const EXPIRY: Duration = Duration::from_secs(3600);
 /// A day with less uptime is shown as an outage, not as a brief failure.
 const BAD_DAY: f64 = 0.99;
 
-/// By the ID of the desk.
-static CACHE: Mutex<BTreeMap<String, Arc<Slot>>> = Mutex::new(BTreeMap::new());
+/// The ID of a desk, a language, and a layout of times. There are few of each.
+type Audience = (String, &'static str, String);
+
+static CACHE: Mutex<BTreeMap<Audience, Arc<Slot>>> = Mutex::new(BTreeMap::new());
 
 #[derive(Default)]
 struct Slot {
@@ -48,7 +51,7 @@ struct Rendering {
 async fn rendering(visitor: &Visitor) -> Result<Arc<Rendering>, PageError> {
     let slot = {
         let mut cache = CACHE.lock();
-        let id = visitor.desk.id();
+        let id = (visitor.desk.id(), visitor.page.locale.language(), visitor.page.locale.time_layout());
         if !cache.contains_key(&id) {
             cache.retain(|_, slot| slot.latest.lock().as_ref().is_none_or(|one| one.at.elapsed() < EXPIRY));
         }
@@ -72,7 +75,7 @@ async fn rendering(visitor: &Visitor) -> Result<Arc<Rendering>, PageError> {
 
 async fn load(Visitor { desk, page, .. }: &Visitor) -> Result<Rendering, PageError> {
     let now = Timestamp::now();
-    let status = tokio::time::timeout(LOAD_TIMEOUT, public::status(desk, now)).await;
+    let status = tokio::time::timeout(LOAD_TIMEOUT, public::status_in(&page.locale, desk, now)).await;
     let status = &status.map_err(|_| PageError::unavailable("timed out"))??;
     let (url, feed_url) = (desk.url("/status/"), desk.url("/status/feed.atom"));
     // The ID of a feed must not change with its address.
@@ -196,22 +199,23 @@ impl Content<'_> {
     }
 
     fn bars(&self, component: &ComponentStatus) -> Vec<Bar> {
+        let (locale, duration) = (&self.page.locale, |seconds| self.page.duration(seconds));
         let bar = |(index, (date, day)): (usize, &(Date, Availability))| {
             let (tone, mut text) = match day.ratio() {
                 Some(ratio) if day.down > 0 => (
                     if ratio < BAD_DAY { "bad" } else { "warn" },
-                    format!("down for {}", self.page.duration(day.down)),
+                    translate!(locale, "down for {time}", time = duration(day.down)),
                 ),
                 _ if day.maintenance > 0 => {
-                    ("info", format!("maintenance for {}", self.page.duration(day.maintenance)))
+                    ("info", translate!(locale, "maintenance for {time}", time = duration(day.maintenance)))
                 }
-                Some(_) => ("ok", "no downtime".to_owned()),
-                None => ("muted", "no data".to_owned()),
+                Some(_) => ("ok", translate!(locale, "no downtime")),
+                None => ("muted", translate!(locale, "no data")),
             };
             if tone != "muted" && day.unknown >= 3600 {
-                text += &format!("; no data for {}", self.page.duration(day.unknown));
+                text = translate!(locale, "{text}; no data for {time}", text, time = duration(day.unknown));
             }
-            Bar { x: index * 4, tone, title: format!("{}: {text}", date.strftime("%-d %b %Y")) }
+            Bar { x: index * 4, tone, title: format!("{}: {text}", date.strftime(locale.date_layout())) }
         };
         component.days.iter().enumerate().map(bar).collect()
     }

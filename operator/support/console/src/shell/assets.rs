@@ -1,10 +1,16 @@
-//! The stylesheet, the icon and the script for passkeys, which are part of the program.
+//! The stylesheet, the icon and the script for passkeys, which are part of the program, and the organisation's logo.
 
 use std::sync::LazyLock;
 
-use quorumail_pages::asset::{CSS, JAVASCRIPT, PASSKEY_SCRIPT, SVG, handler};
+use quorumail_pages::{
+    asset::{CSS, JAVASCRIPT, PASSKEY_SCRIPT, SVG, handler},
+    localisation,
+};
 
-use super::route::{Access, Route};
+use super::{
+    guard::Visitor,
+    route::{Access, Route},
+};
 
 const STYLESHEET: &str = include_str!("../../assets/console.css");
 const ICON: &str = include_str!("../../assets/icon.svg");
@@ -26,5 +32,8 @@ pub(super) fn routes() -> Vec<Route> {
         asset("/assets/console.css", CSS, STYLESHEET),
         asset("/assets/icon.svg", SVG, ICON),
         asset("/assets/passkey.js", JAVASCRIPT, PASSKEY_SCRIPT),
+        Route::get("/assets/logo", Access::Public, async |visitor: Visitor| {
+            localisation::logo(visitor.desk.organisation())
+        }),
     ]
 }

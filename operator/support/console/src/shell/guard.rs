@@ -17,7 +17,8 @@ use axum::{
 use kube::Resource;
 use quorumail_crds::{SupportDesk, supportdesk::Role};
 use quorumail_desk::Desk;
-use quorumail_pages::{csrf::FormToken, response::has_type, server};
+use quorumail_locale::Locale;
+use quorumail_pages::{csrf::FormToken, localisation, response::has_type, server};
 
 use super::{
     body::HiddenFields,
@@ -97,6 +98,8 @@ pub(super) async fn guard(
     let client = client_address(peer, &parts.headers, &console.settings.trusted_proxies);
     let nonce = FormToken::of(cookies::CSRF, &parts.headers);
     let mut page = Page::new(parts.uri.clone());
+    page.browser = rule.is_localised.then(|| localisation::preferences(&parts.headers));
+    page.locale = page.browser.as_ref().map(Locale::new).unwrap_or_default();
     page.csrf_token = csrf::public_token(nonce.as_str());
     page.flash = cookies::FLASH.notice(&parts.headers).filter(|_| rule.method == Method::GET);
     let mut context = Context { desks: console.desks.all().await, console, page, client };
@@ -112,7 +115,7 @@ pub(super) async fn guard(
         return response;
     }
     let page = &context.page;
-    let mut response = with_error_page(response, page).await;
+    let mut response = localisation::translated(with_error_page(response, page).await, &page.locale).await;
     if has_type(&response, "text/html") {
         response = nonce.set(response);
         if page.flash.is_some() {

@@ -1,14 +1,15 @@
 //! What the layout needs to know about a request, and the formatting functions of templates.
 
-use std::fmt::Display;
+use std::{fmt::Display, sync::Arc};
 
 use axum::{
     http::Uri,
     response::{IntoResponse, Redirect, Response},
 };
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::Timestamp;
 use quorumail_crds::supportdesk::Role;
 use quorumail_desk::{Desk, Scope, units};
+use quorumail_locale::{Locale, Organisation, Preferences};
 use quorumail_message::percent;
 use quorumail_pages::menu::Section;
 use url::form_urlencoded;
@@ -49,7 +50,11 @@ pub struct Page {
     pub(super) desk_id: Option<String>,
     desk_name: String,
     cluster_scope: bool,
-    zone: TimeZone,
+    /// Of the visitor's browser, on a page for users.
+    pub(crate) browser: Option<Preferences>,
+    /// Its zone is the desk's.
+    pub(crate) locale: Locale,
+    pub(crate) organisation: Arc<Organisation>,
     uri: Uri,
 }
 
@@ -64,7 +69,9 @@ impl Page {
             desk_id: None,
             desk_name: "Quorumail".to_owned(),
             cluster_scope: false,
-            zone: TimeZone::UTC,
+            browser: None,
+            locale: Locale::default(),
+            organisation: Arc::default(),
             uri,
         }
     }
@@ -79,7 +86,11 @@ impl Page {
         self.desk_id = Some(desk.id());
         self.desk_name = desk.name().to_string();
         self.cluster_scope = matches!(desk.scope, Scope::Cluster);
-        self.zone = desk.time_zone();
+        self.locale = match &self.browser {
+            Some(browser) => desk.locale(browser.clone()),
+            None => Locale::default().in_zone(desk.time_zone()),
+        };
+        self.organisation = Arc::clone(desk.organisation());
     }
 
     /// This page with a title, which is also its first heading.
@@ -134,22 +145,22 @@ impl Page {
 
     /// The time zone of all times on the page.
     pub fn zone_name(&self) -> &str {
-        self.zone.iana_name().unwrap_or("UTC")
+        self.locale.zone().iana_name().unwrap_or("UTC")
     }
 
     /// `26 Dec 2026, 10:53`.
     pub fn time(&self, at: impl Moment) -> String {
-        self.strftime(at, "%-d %b %Y, %H:%M")
+        self.strftime(at, &self.locale.time_layout())
     }
 
     /// `26 Dec 2026`.
     pub fn date(&self, at: impl Moment) -> String {
-        self.strftime(at, "%-d %b %Y")
+        self.strftime(at, self.locale.date_layout())
     }
 
     /// A time in the desk's zone, in any format.
     pub fn strftime(&self, at: impl Moment, format: &str) -> String {
-        at.timestamp().to_zoned(self.zone.clone()).strftime(format).to_string()
+        at.timestamp().to_zoned(self.locale.zone().clone()).strftime(format).to_string()
     }
 
     /// `3 h ago` or `in 20 min`.
@@ -212,6 +223,12 @@ impl Page {
     /// Whether a section of the menu has the entry of this page.
     pub(crate) fn is_in(&self, section: &Section) -> bool {
         section.links.iter().any(|(_, _, is_current)| *is_current)
+    }
+
+    /// The address of the organisation's logo, if it has one. Desks of several clusters may share a host.
+    pub(crate) fn logo(&self) -> Option<String> {
+        let desk = self.desk_id.as_ref().filter(|_| self.organisation.logo.is_some())?;
+        Some(format!("/assets/logo?desk={}", self.encode(desk)))
     }
 
     pub(crate) fn stylesheet(&self) -> &'static str {

@@ -47,6 +47,8 @@ pub(crate) struct Rule {
     pub(crate) upload: bool,
     /// Whether the request is refused if it belongs to no desk.
     pub(crate) needs_desk: bool,
+    /// Whether it is a page for users, in their language. Staff pages are English.
+    pub(crate) is_localised: bool,
 }
 
 /// A page or a form's target.
@@ -73,6 +75,12 @@ impl Route {
         self
     }
 
+    /// Translates the page into the language of the visitor's browser.
+    pub(crate) fn localised(mut self) -> Self {
+        self.rule.is_localised = true;
+        self
+    }
+
     /// Serves the route even if the request belongs to no desk. The handler cannot extract a `Visitor`.
     pub(crate) fn without_desk(mut self) -> Self {
         self.rule.needs_desk = false;
@@ -80,7 +88,10 @@ impl Route {
     }
 
     fn new(method: Method, path: &'static str, access: Access, handler: MethodRouter) -> Self {
-        Self { rule: Rule { method, path, access, upload: false, needs_desk: true }, handler }
+        Self {
+            rule: Rule { method, path, access, upload: false, needs_desk: true, is_localised: false },
+            handler,
+        }
     }
 }
 

@@ -37,14 +37,14 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/desk/{number}/change", agent, work::change),
         Route::post("/desk/{number}/merge", agent, work::merge),
         Route::post("/desk/{number}/participants", agent, work::participants),
-        Route::get("/request/", Access::Public, public::request_form),
-        Route::post("/request/", Access::Public, public::request),
-        Route::get("/request/sent", Access::Public, public::request_sent),
-        Route::get("/rate/{token}", Access::Public, public::rating_form),
-        Route::post("/rate/{token}", Access::Public, public::rate),
-        Route::get("/accept/{token}", Access::Public, public::offer_form),
-        Route::post("/accept/{token}", Access::Public, public::answer_offer),
-        Route::get("/request/thanks", Access::Public, public::thanks),
+        Route::get("/request/", Access::Public, public::request_form).localised(),
+        Route::post("/request/", Access::Public, public::request).localised(),
+        Route::get("/request/sent", Access::Public, public::request_sent).localised(),
+        Route::get("/rate/{token}", Access::Public, public::rating_form).localised(),
+        Route::post("/rate/{token}", Access::Public, public::rate).localised(),
+        Route::get("/accept/{token}", Access::Public, public::offer_form).localised(),
+        Route::post("/accept/{token}", Access::Public, public::answer_offer).localised(),
+        Route::get("/request/thanks", Access::Public, public::thanks).localised(),
     ]
 }
 

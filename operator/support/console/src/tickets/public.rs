@@ -66,7 +66,9 @@ pub(super) async fn request(visitor: Visitor, form: Fields) -> PageResult {
         acknowledge: true,
         ..NewTicket::default()
     };
-    match tickets::open(&visitor.desk, new).await {
+    match tickets::open_from_browser(&visitor.desk, new, &visitor.page.browser.clone().unwrap_or_default())
+        .await
+    {
         Ok(ticket) => {
             Ok(visitor.page.redirect("/request/sent", format!("Your request is number #{}.", ticket.number)))
         }

@@ -1,6 +1,7 @@
 //! Saves the fields of a form. Only those that the user has changed are written, and none that a colleague has.
 
 use jiff::Timestamp;
+use quorumail_locale::translate;
 use serde_json::{Value, json};
 
 use super::{
@@ -127,16 +128,19 @@ impl Editor<'_> {
         let saved =
             self.change(target, &what, |object| apply(desk, &edited, typed, &mut object["spec"])).await;
         if saved.map_err(|error| attribute(fields, error))? && has_facts {
-            let text = format!(
-                "{} has changed the facts by which we recognise you when you ask for a new password.\n\n\
+            let locale = desk.locale(desk.preferences_of(&target.address).await);
+            let text = translate!(
+                locale,
+                "{actor} has changed the facts by which we recognise you when you ask for a new password.\n\n\
                  If you did not ask for this, please reply at once.\n",
-                self.actor
+                actor = self.actor
             );
+            let subject = translate!(locale, "Your details were changed");
             let mut batch = Batch::new();
             outbox::enqueue(
                 &mut batch,
                 desk,
-                Mail::automatic(&target.address, "Your details were changed", text),
+                Mail::automatic(&target.address, subject, locale.marked(&text)),
             );
             desk.records().commit(batch).await?;
         }

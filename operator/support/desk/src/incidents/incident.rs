@@ -6,6 +6,7 @@ use quorumail_crds::{
     MailIncident, MailIncidentSpec, MailIncidentStatus,
     mailincident::{Component, IncidentPhase as Phase, LogEntry, MAX_TEXT, Notice, NoticeKind, Source},
 };
+use quorumail_locale::{Locale, translate};
 use serde::{Deserialize, Serialize};
 
 /// The desk stops writing to the log at this many entries or bytes, which leaves room for staff.
@@ -177,9 +178,23 @@ pub fn phase_label(phase: Phase) -> &'static str {
 
 /// Components as part of a sentence, such as `sending mail and reading mail`.
 pub(super) fn labels(components: impl IntoIterator<Item = Component>) -> String {
-    let mut labels: Vec<_> = components.into_iter().map(|one| one.label().to_lowercase()).collect();
+    labels_in(&Locale::default(), components)
+}
+
+pub(super) fn labels_in(locale: &Locale, components: impl IntoIterator<Item = Component>) -> String {
+    let label = |component| match component {
+        Component::Receiving => translate!(locale, "receiving mail"),
+        Component::Sending => translate!(locale, "sending mail"),
+        Component::Reading => translate!(locale, "reading mail"),
+        Component::Web => translate!(locale, "webmail"),
+    };
+    let mut labels: Vec<_> = components.into_iter().map(label).collect();
     let last = labels.pop().unwrap_or_default();
-    if labels.is_empty() { last } else { format!("{} and {last}", labels.join(", ")) }
+    if labels.is_empty() {
+        last
+    } else {
+        translate!(locale, "{others} and {last}", others = labels.join(", "), last)
+    }
 }
 
 /// An instant as the API server keeps it: in whole seconds.

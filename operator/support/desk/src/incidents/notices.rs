@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use futures::StreamExt as _;
 use jiff::{SignedDuration, Timestamp};
 use quorumail_crds::mailincident::{Delivery, DeliveryState, MAX_TITLE, Notice, NoticeKind};
+use quorumail_locale::{Locale, translate};
 use serde_json::json;
 
 use super::{
@@ -170,14 +171,18 @@ pub(super) fn marker_prefix(name: &str) -> String {
     format!("incident-mailed/{name}/")
 }
 
-pub(super) fn subject(notice: &Notice) -> String {
-    let prefix = match notice.kind {
-        NoticeKind::Opened => "Incident opened",
-        NoticeKind::Update => "Incident",
-        NoticeKind::Summary => "Resolved",
-        NoticeKind::Maintenance => "Planned maintenance",
-    };
-    format!("{prefix}: {}", notice.headline)
+fn subject(notice: &Notice) -> String {
+    subject_in(&Locale::default(), notice)
+}
+
+pub(super) fn subject_in(locale: &Locale, notice: &Notice) -> String {
+    let headline = &notice.headline;
+    match notice.kind {
+        NoticeKind::Opened => format!("Incident opened: {headline}"),
+        NoticeKind::Update => translate!(locale, "Incident: {headline}", headline),
+        NoticeKind::Summary => translate!(locale, "Resolved: {headline}", headline),
+        NoticeKind::Maintenance => translate!(locale, "Planned maintenance: {headline}", headline),
+    }
 }
 
 fn link(desk: &Desk, incident: &Incident, notice: &Notice) -> Option<String> {
@@ -188,19 +193,30 @@ fn link(desk: &Desk, incident: &Incident, notice: &Notice) -> Option<String> {
     url.starts_with("http").then_some(url)
 }
 
+/// The text for staff and their chats.
+fn body(desk: &Desk, incident: &Incident, notice: &Notice) -> String {
+    body_in(&Locale::default().in_zone(desk.time_zone()), desk, incident, notice)
+}
+
 /// Mail may arrive long after it was written, so the text states its time.
-pub(super) fn body(desk: &Desk, incident: &Incident, notice: &Notice) -> String {
-    let local = |at: Timestamp| at.to_zoned(desk.time_zone()).strftime("%-d %b %Y, %H:%M %Z").to_string();
-    let mut text = format!("{}\n\nAffected: {}\n", notice.text, incident.component_labels());
-    let _ = writeln!(text, "Start: {}", local(incident.started()));
-    let end = match (notice.kind, &notice.estimate) {
-        (NoticeKind::Summary, _) => incident.ended().map(|end| ("End", end)),
-        (_, estimate) => estimate.as_ref().map(|end| ("Expected end", end.0)),
-    };
-    if let Some((label, end)) = end {
-        let _ = writeln!(text, "{label}: {}", local(end));
-    }
-    let _ = writeln!(text, "Written: {}", local(notice.time.0));
+pub(super) fn body_in(locale: &Locale, desk: &Desk, incident: &Incident, notice: &Notice) -> String {
+    let local = |at: Timestamp| locale.time(at.as_millisecond());
+    let mut text = translate!(
+        locale,
+        "{text}\n\nAffected: {services}\nStart: {time}\n",
+        text = notice.text,
+        services = super::incident::labels_in(locale, incident.components()),
+        time = local(incident.started()),
+    );
+    text.extend(match (notice.kind, &notice.estimate) {
+        (NoticeKind::Summary, _) => {
+            incident.ended().map(|end| translate!(locale, "End: {time}\n", time = local(end)))
+        }
+        (_, estimate) => {
+            estimate.as_ref().map(|end| translate!(locale, "Expected end: {time}\n", time = local(end.0)))
+        }
+    });
+    text += &translate!(locale, "Written: {time}\n", time = local(notice.time.0));
     if let Some(url) = link(desk, incident, notice) {
         let _ = writeln!(text, "\n{url}");
     }

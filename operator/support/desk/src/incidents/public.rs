@@ -5,8 +5,9 @@
 
 use jiff::{SignedDuration, Timestamp, civil::Date};
 use quorumail_crds::mailincident::Source;
+use quorumail_locale::{Locale, translate};
 
-use super::{Component, Incident, NoticeKind, Phase, digest, list};
+use super::{Component, Incident, NoticeKind, Phase, digest, incident::labels_in, list};
 use crate::{
     Desk, DeskError,
     uptime::{Availability, History},
@@ -117,12 +118,21 @@ impl Stage {
 impl Event {
     /// The public view of an incident. Until staff publish a notice, only an outage that the probes found has one.
     pub fn of(incident: &Incident) -> Option<Self> {
+        Self::of_in(&Locale::default(), incident)
+    }
+
+    /// `locale` is for a title that staff have not written.
+    fn of_in(locale: &Locale, incident: &Incident) -> Option<Self> {
         let (status, last) = (&incident.status, incident.published().next_back());
         let title = match last {
             _ if incident.is_maintenance() => incident.spec.title.clone(),
             Some(notice) => notice.headline.clone(),
             None if incident.spec.source == Source::Probes && !incident.is_dismissed() => {
-                format!("Problems with {}", incident.component_labels())
+                translate!(
+                    locale,
+                    "Problems with {services}",
+                    services = labels_in(locale, incident.components())
+                )
             }
             None => return None,
         };
@@ -164,15 +174,25 @@ impl Event {
 
     /// The affected components as text.
     pub fn component_labels(&self) -> String {
-        super::incident::labels(self.components.iter().copied())
+        self.component_labels_in(&Locale::default())
+    }
+
+    /// The same in a visitor's language.
+    pub fn component_labels_in(&self, locale: &Locale) -> String {
+        labels_in(locale, self.components.iter().copied())
     }
 }
 
 /// The public state now. Needs no quorum.
 pub async fn status(desk: &Desk, now: Timestamp) -> Result<Status, DeskError> {
+    status_in(&Locale::default(), desk, now).await
+}
+
+/// The same, with the titles that staff have not written in a visitor's language.
+pub async fn status_in(locale: &Locale, desk: &Desk, now: Timestamp) -> Result<Status, DeskError> {
     let (history, incidents) = tokio::try_join!(History::load(desk), list(desk))?;
     let oldest = now - SignedDuration::from_hours(24 * DAYS as i64);
-    let mut events: Vec<_> = incidents.iter().filter_map(Event::of).collect();
+    let mut events: Vec<_> = incidents.iter().filter_map(|incident| Event::of_in(locale, incident)).collect();
     events.retain(|event| !event.stage.is_over() || event.updated > oldest);
     events.sort_by_key(|event| event.stage.is_over());
     events.truncate(MAX_EVENTS);

@@ -146,8 +146,9 @@ async fn mail(desk: &Desk, incident: &Incident) -> Result<bool, DeskError> {
     let mut batch = Batch::new();
     batch.expect(&key, version).put(&key, last);
     // The recipients are only in the envelope.
-    let mail =
-        Mail::automatic(desk.address(), notices::subject(notice), notices::body(desk, incident, notice));
+    let locale = desk.locale(quorumail_locale::Preferences::default());
+    let text = notices::body_in(&locale, desk, incident, notice);
+    let mail = Mail::automatic(desk.address(), notices::subject_in(&locale, notice), text);
     for to in users.chunks(PER_MESSAGE) {
         outbox::enqueue_to(&mut batch, desk, &mail, to, None);
     }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use quorumail_locale::translate;
+
 use super::{
     Attachment, Event, EventKind, State, Ticket,
     changes::{self, Change},
@@ -127,6 +129,9 @@ pub async fn act(
         check_unanswered(&edit, action, &submission).await?;
         edit.drop_former_participants().await?;
         edit.once(&once);
+        if matches!(action, Action::Reply | Action::Offer | Action::Close(_)) {
+            edit.read_locale().await;
+        }
         apply(&mut edit, action, &submission, stored.as_ref())?;
         edit.commit().await
     })
@@ -185,6 +190,7 @@ async fn store_files(
 ) -> Result<StoredMail, DeskError> {
     let mut edit = Edit::load(desk, number).await?;
     edit.drop_former_participants().await?;
+    edit.read_locale().await;
     let mut mail = reply(&edit, &submission.text);
     if matches!(action, Action::Reply) {
         check_mailable(&edit.ticket, &submission.text)?;
@@ -292,7 +298,7 @@ fn apply(
 }
 
 fn reply(edit: &Edit<'_>, text: &str) -> outbox::Mail {
-    outbox::Mail { to: edit.audience(), ..letters::reply(edit.desk, &edit.ticket, text) }
+    outbox::Mail { to: edit.audience(), ..letters::reply(edit, text) }
 }
 
 fn send_reply(edit: &mut Edit<'_>, text: &str, stored: Option<&StoredMail>) -> Result<(), DeskError> {
@@ -340,7 +346,10 @@ fn close(edit: &mut Edit<'_>, closing: Closing, event: Event) {
         links::send_closing(edit, id, &text);
         // Only the requester gets the link for the rating.
         if !edit.parties.participants.is_empty() {
-            let mut mail = reply(edit, format!("{text}\n\nWe have closed this request.").trim_start());
+            let mut mail = reply(
+                edit,
+                translate!(edit.locale, "{text}\n\nWe have closed this request.", text).trim_start(),
+            );
             mail.to.remove(0);
             edit.send(mail);
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use quorumail_locale::{Locale, Preferences};
 use quorumail_types::support;
 
 use super::{Event, Parties, Ticket, index, keys, notices::News, totals::Totals};
@@ -19,6 +20,8 @@ pub(super) struct Edit<'a> {
     pub(super) ticket: Ticket,
     pub(super) batch: Batch,
     pub(super) parties: Parties,
+    /// Of mail to the requester; see [`read_locale`](Self::read_locale).
+    pub(super) locale: Locale,
     old: Option<Ticket>,
     old_parties: Parties,
     /// Who caused the latest entry.
@@ -38,6 +41,7 @@ impl<'a> Edit<'a> {
             now: now(),
             ticket: stored.value.clone(),
             batch,
+            locale: desk.locale(Preferences::default()),
             old: Some(stored.value),
             old_parties: parties.clone(),
             parties,
@@ -66,11 +70,18 @@ impl<'a> Edit<'a> {
             now: now(),
             ticket: Ticket { number, ..ticket },
             batch,
+            locale: desk.locale(Preferences::default()),
             old: None,
             parties: Parties::default(),
             old_parties: Parties::default(),
             actor: String::new(),
         })
+    }
+
+    /// Replaces the desk's locale by the requester's. Call it before writing to the requester.
+    pub(super) async fn read_locale(&mut self) {
+        let own = self.desk.preferences_of(&self.ticket.requester).await;
+        self.locale = self.desk.locale(own.or(&Preferences::of_browser(&self.parties.requester_languages)));
     }
 
     /// Appends to the history and returns the entry's ID.

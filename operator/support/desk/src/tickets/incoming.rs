@@ -78,6 +78,8 @@ pub(super) struct Incoming {
     pub(super) failed: Vec<String>,
     /// The name and the address of the author of the message that this one forwards.
     pub(super) forwarded: Option<(String, String)>,
+    /// The language tags of its author (RFC 3282).
+    pub(super) languages: String,
 }
 
 /// Never fails. `desk` is the desk's address.
@@ -96,6 +98,9 @@ pub(super) fn read(raw: &[u8], desk: &str) -> Incoming {
     });
     let (attachments, text) = content.unwrap_or_else(|_| (Vec::new(), UNREADABLE.to_owned()));
     let mut incoming = Incoming { text, attachments, ..fields.ok().flatten().unwrap_or_default() };
+    let languages = field(header, "Content-Language").or_else(|| field(header, "Accept-Language"));
+    incoming.languages =
+        quorumail_locale::Preferences::of_browser(&languages.unwrap_or_default()).browser_languages;
     if let Some(tag) = mime::field(header, SUBJECT_TAG_FIELD)
         && let Some(subject) = incoming.subject.strip_prefix(String::from_utf8_lossy(&tag).trim())
     {

@@ -303,6 +303,9 @@ async fn open<'a>(desk: &'a Desk, message: &MessageRef, mail: &Incoming) -> Resu
     };
     let mut edit = Edit::create(desk, ticket).await?;
     join_thread(&mut edit, mail);
+    if user.is_none() {
+        edit.parties.requester_languages.clone_from(&mail.languages);
+    }
     let is_acknowledged = mail.ignore.is_none() && !is_stranger;
     let mut detail = if is_acknowledged { opening::acknowledge(&mut edit).await? } else { "" }.to_owned();
     detail.extend(reply_to.map(|address| format!(" The sender asks for replies to {address}.")));

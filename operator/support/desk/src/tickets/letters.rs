@@ -1,77 +1,97 @@
 //! The text of the mail that the desk sends about tickets.
 
 use jiff::Timestamp;
+use quorumail_locale::{Locale, translate};
 
-use super::Ticket;
+use super::{Ticket, edit::Edit};
 use crate::{
     Desk,
     outbox::{Kind, Mail},
 };
 
 /// Mail to the requester, in the ticket's thread.
-fn letter(desk: &Desk, ticket: &Ticket, kind: Kind, text: &str) -> Mail {
-    let subject = if ticket.unconfirmed { "Your support request" } else { &ticket.subject };
+fn letter(edit: &Edit<'_>, kind: Kind, text: &str) -> Mail {
+    let Edit { desk, ticket, locale, .. } = edit;
+    let subject =
+        if ticket.unconfirmed { &translate!(locale, "Your support request") } else { &ticket.subject };
     let ids: Vec<String> = ticket.thread.iter().map(|id| format!("<{id}>")).collect();
     let headers = ids.last().map(|parent| {
         vec![("In-Reply-To".to_owned(), parent.clone()), ("References".to_owned(), ids.join(" "))]
     });
+    let hint =
+        translate!(locale, "Reply to this message to add to request #{number}.", number = ticket.number);
     Mail {
         to: vec![ticket.requester.clone()],
         subject: format!("[#{}] {subject}", ticket.number),
-        text: format!(
-            "{text}\n\n-- \n{}\nReply to this message to add to request #{}.\n",
-            desk.name(),
-            ticket.number
-        ),
+        text: format!("{text}\n\n-- \n{}\n{hint}\n", desk.name()),
         headers: headers.unwrap_or_default(),
         kind,
         ..Mail::default()
     }
 }
 
-fn time(desk: &Desk, at: Timestamp) -> String {
-    at.to_zoned(desk.time_zone()).strftime("%a %-d %b %Y, %H:%M %Z").to_string()
+fn time(locale: &Locale, at: Timestamp) -> String {
+    at.to_zoned(locale.zone().clone()).strftime(&(locale.appointment_layout(true) + " %Z")).to_string()
 }
 
 /// Repeats nothing of the request's text, because the address may be a stranger's.
-pub(super) fn acknowledgement(desk: &Desk, ticket: &Ticket) -> Mail {
-    let mut text = format!("We have received your request. Its number is #{}.", ticket.number);
+pub(super) fn acknowledgement(edit: &Edit<'_>) -> Mail {
+    let Edit { ticket, locale, .. } = edit;
+    let mut text =
+        translate!(locale, "We have received your request. Its number is #{number}.", number = ticket.number);
     if ticket.responded_at.is_none() {
-        text += &format!("\n\nYou will hear from us by {}.", time(desk, ticket.response_due));
+        text += &translate!(
+            locale,
+            "\n\nYou will hear from us by {time}.",
+            time = time(locale, ticket.response_due)
+        );
     }
     if ticket.unconfirmed {
-        text +=
-            "\n\nIf you did not contact us, someone else gave your address, and you can ignore this message.";
+        text += &translate!(
+            locale,
+            "\n\nIf you did not contact us, someone else gave your address, and you can ignore this message."
+        );
     }
-    letter(desk, ticket, Kind::Automatic, &text)
+    letter(edit, Kind::Automatic, locale.marked(&text).trim_end())
 }
 
-pub(super) fn reply(desk: &Desk, ticket: &Ticket, text: &str) -> Mail {
-    letter(desk, ticket, Kind::Reply, text)
+pub(super) fn reply(edit: &Edit<'_>, text: &str) -> Mail {
+    letter(edit, Kind::Reply, text)
 }
 
-pub(super) fn closing(desk: &Desk, ticket: &Ticket, message: &str, link: &str) -> Mail {
-    let text = format!(
-        "{message}\n\nWe have closed your request #{}. If you still need help, reply and it will be reopened.\n\n\
+pub(super) fn closing(edit: &Edit<'_>, message: &str, link: &str) -> Mail {
+    let text = translate!(
+        edit.locale,
+        "{message}\n\nWe have closed your request #{number}. If you still need help, reply and it will be reopened.\n\n\
          How did we do? Please leave a rating and a comment:\n{link}",
-        ticket.number
+        message,
+        number = edit.ticket.number,
+        link
     );
-    letter(desk, ticket, Kind::Reply, text.trim_start())
+    letter(edit, Kind::Reply, text.trim_start())
 }
 
-pub(super) fn offer(desk: &Desk, ticket: &Ticket, work: &str, link: &str, expires: Timestamp) -> Mail {
-    let text = format!(
+pub(super) fn offer(edit: &Edit<'_>, work: &str, link: &str, expires: Timestamp) -> Mail {
+    let text = translate!(
+        edit.locale,
         "Your request needs work that the agreed support does not cover:\n\n{work}\n\n\
-         We will start only after you have accepted. Please accept or decline by {}:\n{link}",
-        time(desk, expires)
+         We will start only after you have accepted. Please accept or decline by {time}:\n{link}",
+        work,
+        time = time(&edit.locale, expires),
+        link
     );
-    letter(desk, ticket, Kind::Reply, &text)
+    letter(edit, Kind::Reply, &text)
 }
 
 /// The requester's copy of their answer to an offer.
-pub(super) fn receipt(desk: &Desk, ticket: &Ticket, work: &str, answer: &str, at: Timestamp) -> Mail {
-    let text = format!("On {} you {answer} this work:\n\n{work}", time(desk, at));
-    letter(desk, ticket, Kind::Automatic, &text)
+pub(super) fn receipt(edit: &Edit<'_>, work: &str, accepts: bool) -> Mail {
+    let time = time(&edit.locale, edit.now);
+    let text = if accepts {
+        translate!(edit.locale, "On {time} you accepted this work:\n\n{work}", time, work)
+    } else {
+        translate!(edit.locale, "On {time} you declined this work:\n\n{work}", time, work)
+    };
+    letter(edit, Kind::Automatic, &text)
 }
 
 /// Warns a staff member of the deadlines of some tickets.
@@ -86,7 +106,7 @@ pub(super) fn warning(desk: &Desk, to: &str, tickets: &[&Ticket]) -> Mail {
             ticket.number,
             ticket.subject,
             if ticket.awaits_response() { "The first response" } else { "The resolution" },
-            time(desk, ticket.due().unwrap_or(ticket.resolution_due)),
+            time(&Locale::default().in_zone(desk.time_zone()), ticket.due().unwrap_or(ticket.resolution_due)),
             desk.url(&format!("/desk/{}", ticket.number)),
         )
     };

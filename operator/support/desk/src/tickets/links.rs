@@ -63,13 +63,13 @@ async fn linked(desk: &Desk, purpose: &str, token: &str) -> Result<Linked, DeskE
 pub(super) fn send_closing(edit: &mut Edit<'_>, id: u32, text: &str) {
     edit.ticket.pending_rating = Some(id);
     let link = edit.desk.url(&format!("/rate/{}", sign(edit, RATE, id)));
-    edit.send(letters::closing(edit.desk, &edit.ticket, text, &link));
+    edit.send(letters::closing(edit, text, &link));
 }
 
 pub(super) fn send_offer(edit: &mut Edit<'_>, id: u32, work: &str) {
     edit.ticket.pending_offer = Some(id);
     let link = edit.desk.url(&format!("/accept/{}", sign(edit, ACCEPT, id)));
-    edit.send(letters::offer(edit.desk, &edit.ticket, work, &link, edit.now + VALIDITY));
+    edit.send(letters::offer(edit, work, &link, edit.now + VALIDITY));
 }
 
 /// The closing that a rating link asks about. Changes nothing.
@@ -119,7 +119,8 @@ pub async fn answer_offer(
         edit.ticket.activate(edit.now);
         edit.ticket.last_inbound =
             edit.log(Event { detail: detail.clone(), ..Event::new(kind, &requester, &work) });
-        edit.send(letters::receipt(desk, &edit.ticket, &work, kind.as_str(), edit.now));
+        edit.read_locale().await;
+        edit.send(letters::receipt(&edit, &work, accepts));
         edit.audit(&requester, action, &detail);
         edit.commit().await.map(drop)
     })

@@ -47,7 +47,7 @@ pub use self::{
         Attachment, Channel, Event, EventKind, MAX_NAME_CHARS, MAX_SUBJECT_CHARS, MAX_TEXT_CHARS, Priority,
         Rating, State, Ticket,
     },
-    opening::{NewTicket, open, token},
+    opening::{NewTicket, open, open_from_browser, token},
     parties::{Parties, parties, set_participants},
     quotation::split_quotation,
     search::search_text,

@@ -1,6 +1,7 @@
 //! New tickets and their acknowledgements.
 
 use jiff::{SignedDuration, Timestamp};
+use quorumail_locale::Preferences;
 
 use super::{
     Channel, Event, EventKind, MAX_NAME_CHARS, MAX_SUBJECT_CHARS, Priority, Ticket, clock,
@@ -56,7 +57,16 @@ pub fn token() -> String {
 }
 
 /// Opens a ticket.
-pub async fn open(desk: &Desk, mut new: NewTicket) -> Result<Ticket, DeskError> {
+pub async fn open(desk: &Desk, new: NewTicket) -> Result<Ticket, DeskError> {
+    open_from_browser(desk, new, &Preferences::default()).await
+}
+
+/// Opens a ticket whose mail is in the language of the requester's browser, unless their mailbox has another.
+pub async fn open_from_browser(
+    desk: &Desk,
+    mut new: NewTicket,
+    browser: &Preferences,
+) -> Result<Ticket, DeskError> {
     let requester = input::requester(desk, &new.requester)?;
     let name = input::line("name", &new.name, MAX_NAME_CHARS)?;
     if requester.is_empty() && new.channel == Channel::Web {
@@ -91,6 +101,7 @@ pub async fn open(desk: &Desk, mut new: NewTicket) -> Result<Ticket, DeskError> 
         }
         let mut edit = Edit::create(desk, ticket.clone()).await?;
         edit.once(&once);
+        edit.parties.requester_languages.clone_from(&browser.browser_languages);
         let detail = if new.acknowledge { acknowledge(&mut edit).await? } else { "" };
         edit.ticket.last_inbound = edit.log(Event { detail: detail.to_owned(), ..request.clone() });
         edit.audit(&new.actor, "open", new.channel.label());
@@ -125,7 +136,8 @@ pub(super) async fn acknowledge(edit: &mut Edit<'_>) -> Result<&'static str, Des
     if !take_turn(edit.desk, &mut edit.batch, &key, limit, ACKNOWLEDGEMENT_WINDOW, edit.now).await? {
         return Ok("Not acknowledged: this address got too many acknowledgements in 24 hours.");
     }
-    edit.send(letters::acknowledgement(edit.desk, &edit.ticket));
+    edit.read_locale().await;
+    edit.send(letters::acknowledgement(edit));
     Ok("Acknowledged by mail.")
 }
 

@@ -19,6 +19,9 @@ pub struct Parties {
     pub participants: BTreeMap<String, Timestamp>,
     /// The ticket that this one was merged into.
     pub merged_into: Option<u64>,
+    /// The language tags that came with the request, for a requester who has no mailbox here.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) requester_languages: String,
 }
 
 impl Parties {

@@ -77,8 +77,8 @@ impl State {
         {
             return Err(PageError::new(StatusCode::FORBIDDEN, reason));
         }
-        let notice =
-            (!new.is_empty()).then(|| format!("A filter now forwards mail to\r\n{}.", new.join(",\r\n")));
+        let notice = (!new.is_empty())
+            .then(|| forwarding::ForwardingChange::Filters(new.into_iter().map(str::to_owned).collect()));
         let (scripts, expected, text) = (Scripts::new(visit.data()), self.text, script::write(&rules));
         let change = async move {
             if scripts.put_if_unchanged(SCRIPT, expected.as_deref(), &text).await.map_err(refusal)? {

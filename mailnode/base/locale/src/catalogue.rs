@@ -1,24 +1,35 @@
-//! The translations in `translations/`, by English sentence. They are machine-translated.
+//! The translations in `translations/`, by their English text. They are machine-translated.
 //!
-//! In both texts of an entry, `{}` stands for a value, `{#}` for a number, `{+}` for a text that is translated in turn, and
+//! `mail` has paragraphs, whose named placeholders may be in any order. `pages` has sentences.
+//! In both texts of such an entry, `{}` stands for a value, `{#}` for a number, `{+}` for a text that is translated in turn, and
 //! brackets enclose a link or an emphasis. Each kind must keep its number and order.
 
 use std::{collections::HashMap, sync::OnceLock};
 
+use serde::Deserialize;
+
 use super::html::{CLOSE, OPEN, normalise};
 
 const SOURCES: [(&str, &str); 7] = [
-    ("de", include_str!("../../translations/de.json")),
-    ("es", include_str!("../../translations/es.json")),
-    ("fr", include_str!("../../translations/fr.json")),
-    ("it", include_str!("../../translations/it.json")),
-    ("ja", include_str!("../../translations/ja.json")),
-    ("nl", include_str!("../../translations/nl.json")),
-    ("pt", include_str!("../../translations/pt.json")),
+    ("de", include_str!("../translations/de.json")),
+    ("es", include_str!("../translations/es.json")),
+    ("fr", include_str!("../translations/fr.json")),
+    ("it", include_str!("../translations/it.json")),
+    ("ja", include_str!("../translations/ja.json")),
+    ("nl", include_str!("../translations/nl.json")),
+    ("pt", include_str!("../translations/pt.json")),
 ];
 const MAX_NESTING: usize = 24;
 
+/// The content of a file.
+#[derive(Deserialize)]
+struct Source {
+    pages: HashMap<String, String>,
+    mail: HashMap<String, String>,
+}
+
 pub(super) struct Catalogue {
+    paragraphs: HashMap<String, String>,
     plain: HashMap<String, String>,
     /// Those with placeholders, the longest first.
     patterns: Vec<(String, String)>,
@@ -38,16 +49,19 @@ impl Catalogue {
     }
 
     fn parse(json: &str) -> Self {
-        let entries: HashMap<String, String> =
-            serde_json::from_str(json).expect("a translation file is a JSON object");
+        let Source { pages, mail } = serde_json::from_str(json).expect("a test reads each translation file");
         let marked =
             |text: String| normalise(&text.replace('"', "&#34;")).replace('[', OPEN).replace(']', CLOSE);
-        let (mut patterns, plain): (Vec<_>, Vec<_>) = entries
+        let (mut patterns, plain): (Vec<_>, Vec<_>) = pages
             .into_iter()
             .map(|(from, to)| (marked(from), marked(to)))
             .partition(|(from, _)| from.contains('{'));
         patterns.sort_by(|(a, _), (b, _)| (b.len(), b).cmp(&(a.len(), a)));
-        Self { plain: plain.into_iter().collect(), patterns }
+        Self { paragraphs: mail, plain: plain.into_iter().collect(), patterns }
+    }
+
+    pub(super) fn paragraph(&self, english: &str) -> Option<&str> {
+        self.paragraphs.get(english).map(String::as_str)
     }
 
     pub(super) fn translate(&self, sentence: &str) -> Option<String> {
@@ -99,7 +113,9 @@ mod tests {
     use super::{super::html, *};
 
     fn entries() -> [(&'static str, BTreeMap<String, String>); SOURCES.len()] {
-        SOURCES.map(|(language, json)| (language, serde_json::from_str(json).unwrap()))
+        SOURCES.map(|(language, json)| {
+            (language, serde_json::from_str::<Source>(json).unwrap().pages.into_iter().collect())
+        })
     }
 
     #[test]
@@ -134,30 +150,24 @@ mod tests {
             )
             .join(by)
         };
-        for directory in ["devices", "help", "password", "portal", "security", "self_service", "sign_in", "."]
-        {
-            for file in
-                fs::read_dir(format!("templates/{directory}")).unwrap().map(|entry| entry.unwrap().path())
-            {
-                if file.extension().is_none_or(|extension| extension != "html") {
-                    continue;
+        let account = ["devices", "help", "password", "portal", "security", "self_service", "sign_in", "."]
+            .into_iter()
+            .flat_map(|directory| fs::read_dir(format!("../../api/web/templates/{directory}")).unwrap())
+            .map(|entry| entry.unwrap().path())
+            .filter(|file| file.extension().is_some_and(|extension| extension == "html"));
+        let console = ["incidents/status", "incidents/status_content", "shell/public_footer"]
+            .into_iter()
+            .chain(["tickets/request", "tickets/done", "tickets/rate", "tickets/accept"])
+            .map(|name| format!("../../../operator/support/console/templates/{name}.html").into());
+        for file in account.chain(console).chain(["../../mail/quarantine/templates/digest.html".into()]) {
+            let page = fs::read_to_string(file).unwrap().replace("{% endblock %}", "<p>");
+            let page = without(&without(&without(&page, "{{", "}}", "7"), "{#", "#}", ""), "{%", "%}", " ");
+            html::translate(&page, &mut |sentence| {
+                if german.translate(sentence).is_none() {
+                    missing.push(sentence.to_owned());
                 }
-                let page = without(
-                    &fs::read_to_string(file).unwrap().replace("{% endblock %}", "<p>"),
-                    "{{",
-                    "}}",
-                    "7",
-                );
-                html::translate(
-                    &without(&without(&page, "{#", "#}", ""), "{%", "%}", " "),
-                    &mut |sentence| {
-                        if german.translate(sentence).is_none() {
-                            missing.push(sentence.to_owned());
-                        }
-                        None
-                    },
-                );
-            }
+                None
+            });
         }
         assert!(missing.is_empty(), "{missing:#?}");
     }
