@@ -2082,7 +2082,7 @@ kind: CustomResourceDefinition
 metadata:
   annotations:
     helm.sh/resource-policy: keep
-    quorumail.io/definition-hash: 81f1ea6576eb9cce
+    quorumail.io/definition-hash: 7236a549de3deacd
   name: mailclusters.quorumail.io
 spec:
   group: quorumail.io
@@ -4249,6 +4249,67 @@ spec:
                     cluster, an even number tolerates no more failures than the odd
                     number below it'
                   rule: self in [1, 3, 5, 7] || (self >= 9 && self <= 32)
+              organisation:
+                description: |-
+                  The name, logo and links on users' pages, and the default language of the service's mail. A change triggers a
+                  rolling update.
+                nullable: true
+                properties:
+                  language:
+                    description: |-
+                      The language and region of the service's mail to recipients whose own are not known, such as `de` or `pt-BR`.
+                      The texts are English if it is unset, or if they are not available in that language.
+                    maxLength: 35
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: language must be a language tag such as de or pt-BR
+                      rule: self.matches('^[A-Za-z]{2,3}(-[A-Za-z0-9]{2,8})*$')
+                  links:
+                    description: Links at the foot of the same pages, such as the
+                      legal notice and the privacy policy.
+                    items:
+                      description: A link on users' pages.
+                      properties:
+                        label:
+                          description: Its text, which is not translated.
+                          maxLength: 60
+                          minLength: 1
+                          pattern: ^[^\x00-\x1f\x7f]+$
+                          type: string
+                        url:
+                          description: Where it leads.
+                          maxLength: 500
+                          type: string
+                          x-kubernetes-validations:
+                          - message: url must start with https://, http:// or mailto:,
+                              and have no spaces
+                            rule: self.matches('^(https?://|mailto:)[^[:space:][:cntrl:]]+$')
+                      required:
+                      - label
+                      - url
+                      type: object
+                    maxItems: 5
+                    type: array
+                  logo:
+                    description: A PNG, JPEG, WebP or SVG file of at most 45 KiB,
+                      in base64 or as a `data:` URL. It is shown 30 pixels high.
+                    maxLength: 65536
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: logo must be a PNG, JPEG, WebP or SVG file in base64,
+                        as `base64 < logo.png` prints it, not a path or a link
+                      rule: self.matches('^(data:image/[a-z+]+;base64,)?(iVBORw0KGgo|/9j/|UklGR|PHN2Z|PD94b|PCE|77u/|Cj[wx]|DQo8)[A-Za-z0-9+/[:space:]]*=?[[:space:]]*=?[[:space:]]*$')
+                  name:
+                    description: Shown in webmail, on the account pages, the status
+                      page and the help form, and as the sender of notices.
+                    maxLength: 100
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[^\x00-\x1f\x7f]+$
+                    type: string
+                type: object
               partitions:
                 default: 16
                 description: |-

@@ -102,7 +102,7 @@ def test_a_bounce_is_translated_for_its_reader_but_not_for_programs(console):
     visit(console, ALICE, "fr-FR")
     mail.submit(console.dev.node(0)["submission"], ALICE, PASSWORD, mail.message(ALICE, "far@example.net", "Far"))
     (entry,) = eventually(lambda: console.json("queue", "list"))
-    assert console.run("queue", "delete", "--bounce", entry["id"]).returncode == 0
+    assert console.run("queue", "bounce", entry["id"]).returncode == 0
     bounce = received(console, ALICE, "^Votre message")
     assert "destinataires" in text_of(bounce) and "Action: failed" in bounce.as_string()
 
@@ -110,9 +110,9 @@ def test_a_bounce_is_translated_for_its_reader_but_not_for_programs(console):
 def test_the_help_form_and_its_confirmation_are_in_the_visitors_language(console):
     visitor, spanish = console.visitor(), speaking("es-ES")
     form = visitor.get("/request/", spanish)
-    assert 'lang="es"' in form.text and "How can we help?" not in form.visible
+    assert 'lang="es"' in form.text and "How can we help?" not in form.text and "Get help" not in form.text
     refused = visitor.post("/request/", {"requester": "nobody", "subject": "Save", "text": "Save"}, headers=spanish)
-    assert "name@example.org" in refused.visible and "Enter" not in refused.visible
+    assert "Introduzca una dirección de correo" in refused.visible
     assert ">Save</textarea>" in refused.text
     visitor.post("/request/", {"requester": AGENT, "subject": "Save", "text": "Save"}, headers=spanish)
     assert "Hemos recibido" in text_of(received(console, AGENT, r"^\[#\d+\] .*solicitud"))

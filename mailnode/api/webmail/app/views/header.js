@@ -101,7 +101,7 @@ export function Header({ drawerOpen, onToggleDrawer }) {
   return h("header", { class: "header" },
     h("button", { type: "button", class: "icon-button drawer-toggle", ...toggle }, h(Icon, { name: "menu" })),
     h("a", { class: "brand", href: app ? `#app=${app}` : "#" },
-      logo, h("bdi", null, organisation.name || t(`${app ?? "app"}.title`))),
+      logo, organisation.name ? h("bdi", null, organisation.name) : t(`${app ?? "app"}.title`)),
     h(SearchField, { key: app, app }),
     h("span", { class: "spacer" }),
     h("a", { class: "icon-button wide-only", href: helpUrl, title: help, "aria-label": help },
