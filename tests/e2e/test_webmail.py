@@ -451,7 +451,9 @@ def test_settings_are_stored_on_the_server(dev, page):
     page.fill("Theme", "Dark")
     page.press("Group messages into conversations")
     try:
-        eventually(lambda: client.call("Settings/get")["settings"] == {"theme": "dark", "conversations": False})
+        languages = page.script("return navigator.languages.join()")
+        stored = {"theme": "dark", "conversations": False, "browserLanguages": languages}
+        eventually(lambda: client.call("Settings/get")["settings"] == stored)
         page.script("localStorage.clear()")
         page.open("/mail/")
         page.until(lambda: re.fullmatch(r"\d+ messages", "".join(page.texts(".list-summary"))))

@@ -1,6 +1,7 @@
 //! What the forms and lists of the self-service pages have in common.
 
 use quorumail_access::mailbox::{Folder, Mailbox, SHARED_NAMESPACE, USERS_NAMESPACE};
+use quorumail_locale::translate;
 pub(super) use quorumail_pages::form::Fields;
 use quorumail_store::Timestamp;
 
@@ -37,12 +38,20 @@ pub(super) async fn own_folders(mailbox: &Mailbox) -> Result<Vec<Folder>, PageEr
     Ok(folders)
 }
 
-/// The name of a folder as users know it.
+/// The name of a folder as users know it from webmail.
 pub(super) fn folder_label(name: &str) -> String {
-    match name.strip_prefix("INBOX") {
-        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("Inbox{rest}"),
-        _ => name.to_owned(),
-    }
+    let (top, rest) = name.split_at(name.find('/').unwrap_or(name.len()));
+    let locale = crate::locale::current();
+    let top = match top {
+        "INBOX" => translate!(locale, "Inbox"),
+        "Archive" => translate!(locale, "Archive"),
+        "Drafts" => translate!(locale, "Drafts"),
+        "Junk" => translate!(locale, "Junk"),
+        "Sent" => translate!(locale, "Sent"),
+        "Trash" => translate!(locale, "Trash"),
+        own => own.to_owned(),
+    };
+    top + rest
 }
 
 /// The user's current and previous addresses, each with the time from which a desk's records about it are about this
