@@ -6,6 +6,7 @@ import email.policy
 import re
 import socket
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import pytest
 
@@ -124,12 +125,17 @@ def test_the_status_page_follows_each_visitor_and_leaves_what_staff_wrote(consol
     window = {"start": f"{start:%Y-%m-%dT%H:%M}", "end": f"{start + timedelta(hours=1):%Y-%m-%dT%H:%M}"}
     fields = {"title": "Outage", "description": "Thank you", "sending": "on"} | window
     assert console.login(AGENT).post("/incidents/new/maintenance", fields).status == 200
+
+    def status_with(text, tags):
+        page = console.visitor().get("/status/", speaking(tags))
+        return text in page.text and page
+
     for tags, heading, time in [
         ("de", "Geplante Wartung", f"{start:%d.%m.%Y}, 14:05"),
         ("sv-SE,en", "Planned maintenance", f"{start:%Y-%m-%d} 14:05"),
         ("en-US", "Planned maintenance", f"{start:%b %-d, %Y}, 2:05 PM"),
     ]:
-        page = eventually(lambda t=tags, at=time: at in (x := console.visitor().get("/status/", speaking(t))).text and x)
+        page = eventually(partial(status_with, time, tags))
         assert heading in page.visible and ">Outage</h3>" in page.text and "Thank you" in page.visible
 
 
