@@ -155,7 +155,8 @@ impl Pipeline {
             let is_redirected = quorumail_screening::marks::is_redirected(body);
             // The rules of a redirected message's author, who may be in another tenant, do not apply.
             let author = author.filter(|_| !is_redirected);
-            let cases = Case::outgoing(directory, &account, author.as_ref(), recipients.iter());
+            let cases =
+                Case::outgoing(&self.groups, directory, &account, author.as_ref(), recipients).await?;
             applied.outgoing = ruling::evaluate(cases, sender, body).await?;
             applied.hold = hold_reason(applied.outgoing.iter());
             *body = ruling::with_fields(&applied.outgoing, body.clone());

@@ -85,7 +85,7 @@ pub(crate) async fn refused_targets(
     to: &[Address],
     body: &Bytes,
 ) -> Result<Vec<Address>, String> {
-    let cases = Case::outgoing(&groups.directory(), mailbox, None, to.iter());
+    let cases = Case::outgoing(groups, &groups.directory(), mailbox, None, to).await?;
     let mut rulings = ruling::evaluate(cases, sender, body).await?;
     rulings.retain(|ruling| matches!(ruling.stop(), Some(Stop::Refusal(_))));
     if let Some(id) = id {
@@ -105,7 +105,8 @@ pub(crate) async fn on_forward(
 ) -> Result<(), String> {
     let (directory, sender) = (groups.directory(), entry.reverse_path.as_ref());
     let Some(account) = origin.account.and_then(|id| directory.mailbox(id)) else { return Ok(()) };
-    let cases = Case::outgoing(&directory, &account, None, entry.recipients.iter().map(|to| &to.address));
+    let to: Vec<Address> = entry.recipients.iter().map(|to| to.address.clone()).collect();
+    let cases = Case::outgoing(groups, &directory, &account, None, &to).await?;
     let rulings = ruling::evaluate(cases, sender, body).await?;
     ruling::record(entry.id, &rulings, metrics);
     failure(&rulings)?;

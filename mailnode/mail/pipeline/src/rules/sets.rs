@@ -3,20 +3,23 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, LazyLock},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use quorumail_access::groups::Groups;
 use quorumail_message::{Address, Domain};
 use quorumail_proto::{
     admin::{CoveringRule, DomainExtension, MailboxExtension},
     message,
 };
 use quorumail_sieve::{CompileError, Script};
-use quorumail_store::{Directory, ListPart, MailboxRecord, Resolution};
+use quorumail_store::{Directory, ListPart, ListRecord, MailboxRecord, Query, Reply, Resolution};
 
 use crate::probe;
 
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The cache is emptied when it has this many domains.
 const MAX_CACHED_DOMAINS: usize = 4096;
 
@@ -78,13 +81,14 @@ impl Case {
     }
 
     /// One for each recipient and each member of a list among them; none without rules.
-    /// The rules of the `author` that the account sends as apply too.
-    pub(super) fn outgoing<'a>(
+    /// The rules of the `author` that the account sends as apply too. Fails if a list's members cannot be read.
+    pub(super) async fn outgoing(
+        groups: &Groups,
         directory: &Directory,
         account: &MailboxRecord,
         author: Option<&Address>,
-        recipients: impl Iterator<Item = &'a Address>,
-    ) -> Vec<Self> {
+        recipients: &[Address],
+    ) -> Result<Vec<Self>, String> {
         let owner = &account.address;
         let mut rules = covering(directory, owner, Some(account));
         if let Some(author) = author.filter(|author| *author != owner) {
@@ -93,10 +97,13 @@ impl Case {
         }
         rules.retain(|rule| rule.is_outgoing);
         let mut cases = Vec::new();
-        for to in recipients.take_while(|_| !rules.is_empty()) {
+        if rules.is_empty() {
+            return Ok(cases);
+        }
+        for to in recipients {
             let is_external =
                 |address: &Address| !directory.share_namespace(address.domain(), owner.domain());
-            let members = members(directory, to, owner);
+            let members = Box::pin(members(groups, directory, to, owner)).await?;
             let mut case = Self::new(
                 directory,
                 to,
@@ -112,7 +119,7 @@ impl Case {
             }
             cases.push(case);
         }
-        cases
+        Ok(cases)
     }
 
     /// Lets conditions on the sender match the mailbox behind this address.
@@ -170,19 +177,38 @@ fn names(directory: &Directory, address: &Address, owner: &Address) -> Vec<Strin
 }
 
 /// The members of a list in the owner's namespace, and of such lists within it.
-fn members(directory: &Directory, recipient: &Address, owner: &Address) -> Vec<Address> {
+async fn members(
+    groups: &Groups,
+    directory: &Directory,
+    recipient: &Address,
+    owner: &Address,
+) -> Result<Vec<Address>, String> {
     let (mut open, mut seen, mut found) = (vec![recipient.clone()], HashSet::new(), Vec::new());
     while let Some(address) = open.pop() {
         if let Resolution::List(list, ListPart::Post) = directory.resolve(&address)
             && directory.share_namespace(address.domain(), owner.domain())
         {
-            for member in list.members.iter().filter(|member| seen.insert(member.address.key())) {
-                open.push(member.address.clone());
-                found.push(member.address.clone());
+            let joined = joined(groups, directory, &list).await?;
+            let all = list.members.iter().map(|member| &member.address).chain(&joined);
+            for member in all.filter(|member| seen.insert(member.key())) {
+                open.push(member.clone());
+                found.push(member.clone());
             }
         }
     }
-    found
+    Ok(found)
+}
+
+/// The members that the resource does not declare: they have subscribed, or an owner has added them.
+async fn joined(groups: &Groups, directory: &Directory, list: &ListRecord) -> Result<Vec<Address>, String> {
+    let reply = groups.query(Groups::group(list.partition), &Query::Subscribers(list.id), READ_TIMEOUT).await;
+    let unread =
+        |cause: &dyn std::fmt::Display| format!("failed to read the members of {}: {cause}", list.address);
+    let Reply::Subscribers(all) = reply.map_err(|error| unread(&error))? else {
+        return Err(unread(&"the partition returned an unexpected response type"));
+    };
+    let current = directory.current_subscribers(list, all).into_iter();
+    Ok(current.filter(|one| one.joined.is_some() && one.left.is_none()).map(|one| one.address).collect())
 }
 
 /// The rules that may copy the mail of an address, by name and with each target. `None` depends on variables.
