@@ -13,6 +13,7 @@ import pytest
 import dav
 import jmap
 import mail
+import portal
 from dev import BIN, Dev, free_offset, people
 from network_namespace import Network
 from sample_office import ALICE, PASSWORD, Office
@@ -55,6 +56,21 @@ def test_the_office_is_complete_offline_and_sends_nothing_out(offline):
     assert json.loads(office.run("queue", "list", "--class", "remote", "-o", "json").stdout) == []
     with pytest.raises(BlockingIOError):
         name_server.recv(512)
+
+
+def test_outside_members_that_an_owner_adds_get_no_mail_either(offline):
+    office, name_server = offline
+    alice, node, team = portal.signed_in(office, ALICE, PASSWORD), office.node(0), "team@example.org"
+    assert "is a member now" in alice.post(f"/account/lists/{team}", {"add": "pat@partner.example"}).visible
+    with pytest.raises(smtplib.SMTPException, match="sends no mail to other domains"):
+        mail.submit(node["submission"], ALICE, PASSWORD, mail.message(ALICE, team, "Plans"))
+    # No outgoing rule applies to mail from outside.
+    mail.send(node["smtp"], mail.message("far@far.example", team, "Offer"))
+    mail.wait_for(lambda: "127.0.0.1" in office.run("queue", "list", "-o", "json").stdout, what="the relay's failure")
+    with pytest.raises(BlockingIOError):
+        name_server.recv(512)
+    alice.post(f"/account/lists/{team}", {"remove": "pat@partner.example"})
+    office.run("queue", "delete", "--all", "--class", "remote")
 
 
 def test_the_things_to_try_work(offline):
@@ -149,3 +165,12 @@ def test_bash_completes_commands_and_options():
         COMP_WORDS=(quorumail drill --y) COMP_CWORD=2; _quorumail quorumail --y drill; echo "${COMPREPLY[@]}" """
     completed = subprocess.check_output(["bash", "-c", script], env={"PATH": f"{BIN}:/usr/bin:/bin"}, timeout=30)
     assert completed.split() == [b"show", b"--yes"]
+
+
+def test_an_invalid_mailcluster_stops_the_start_instead_of_being_left_out(tmp_path):
+    spec = {"smtp": {"relay": {"host": "127.0.0.1", "port": 1}}, "organisation": {"logo": "iVBORw0KGgoA" * 6000}}
+    cluster = {"apiVersion": "quorumail.io/v1alpha1", "kind": "MailCluster", "metadata": {"name": "m"}, "spec": spec}
+    (tmp_path / "cluster.yaml").write_text(json.dumps(cluster))
+    command = [BIN / "quorumail", "dev", "-f", tmp_path / "cluster.yaml", "--base-port", str(free_offset())]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 2 and "at most 45 KiB" in done.stderr, done.stderr

@@ -280,8 +280,8 @@ fn initial_resources(options: &mut Options) -> Result<Manifests, DevError> {
         options.files = resumed_files(dir)?;
     }
     let resources = Manifests::load(&options.files);
-    // An unknown number of accounts would be missing at `ready`.
-    if resources.has_unreadable_file {
+    // An unknown number of accounts would be missing at `ready`, or mail would pass the relay and the filters by.
+    if resources.has_unreadable_file || resources.has_invalid_cluster {
         return Err(DevError::Usage(resources.problems.join("\n")));
     }
     Ok(resources)

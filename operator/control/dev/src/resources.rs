@@ -115,8 +115,8 @@ pub struct Manifests {
     pub(crate) invalid_desks: BTreeSet<String>,
     /// Only their targets are used.
     pub(crate) policies: BTreeMap<Key, BackupPolicySpec>,
-    /// Whether a MailCluster with `spec.standby` or `spec.recovery` has an error.
-    pub(crate) has_invalid_source: bool,
+    /// Whether a MailCluster has an error.
+    pub(crate) has_invalid_cluster: bool,
     /// Whether a file could not be read or parsed, so that its objects are unknown.
     pub(crate) has_unreadable_file: bool,
     /// Names of the objects of other API groups.
@@ -284,8 +284,6 @@ impl Manifests {
             return;
         }
         let origin = Origin { file: file.to_owned(), kind: kind.clone(), namespace, name };
-        let has_source =
-            ["/spec/standby", "/spec/recovery"].iter().any(|field| value.pointer(field).is_some());
         let taken = match (version.as_str(), kind.as_str()) {
             ("v1", "Secret") => self.take_secret(&origin, value),
             (version, "MailDomain" | "Mailbox" | "MailingList" | "MailDirectory" | "SupportDesk")
@@ -317,7 +315,7 @@ impl Manifests {
             },
         };
         if let Err(problems) = taken {
-            self.has_invalid_source |= has_source;
+            self.has_invalid_cluster |= kind.eq_ignore_ascii_case("MailCluster");
             if kind.eq_ignore_ascii_case("SupportDesk") {
                 self.invalid_desks.insert(origin.namespace.clone());
             }

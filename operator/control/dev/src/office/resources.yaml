@@ -11,6 +11,9 @@ spec:
   nodes: 3
   hostname: mail.example.org
   storage: {size: 2Gi, deletionPolicy: Delete}
+  # Nothing listens here, so copies for a list's outside members and bounces stay in the queue.
+  smtp:
+    relay: {host: 127.0.0.1, port: 1, tls: None}
 ---
 apiVersion: quorumail.io/v1alpha1
 kind: MailDomain
@@ -18,7 +21,7 @@ metadata: {name: example-org, namespace: mail}
 spec:
   domain: example.org
 ---
-# Remove this policy to let the office send mail to other domains.
+# To let the office send mail to other domains, remove this policy and the relay above, and restart.
 apiVersion: quorumail.io/v1alpha1
 kind: MailPolicy
 metadata: {name: stay-inside, namespace: mail}
