@@ -105,6 +105,17 @@ def test_a_sender_is_blocked_from_the_context_menu_and_undo_allows_them_again(de
     assert PEST in page.text.partition("Denied senders")[2]
 
 
+def test_blocking_the_address_of_a_list_warns_that_all_its_posts_are_meant(dev, page):
+    post = letter("Via the club", sender="Pest via club <club@lists.example>", to=ALICE)
+    post["List-Id"] = "The club <club.lists.example>"
+    with mail.login(dev.node(0)["imaps"], ALICE, PASSWORD) as imap:
+        imap.append("INBOX", None, None, post.as_bytes())
+    right_click(page, page.row("Via the club"))
+    page.press("Block sender")
+    page.wait_for_text("This is the address of a mailing list.")
+    page.press("Cancel")
+
+
 def test_only_another_address_can_be_denied_and_only_for_the_own_mailbox(dev):
     for address in [ALICE.upper(), "example.net", "a b@example.net", ""]:
         assert dev.alice.error("SenderList/set", address=address, list="deny") == "invalidArguments"

@@ -54,7 +54,8 @@ export function searchOfFields(fields) {
   const words = (/** @type {string} */ text) =>
     [...text.replace(/[“”„]/g, '"').matchAll(/"([^"]*)"?|[^\s"]+/g)].map(([word, phrase]) => (phrase ?? word).trim());
   return [
-    ...PEOPLE_AND_SUBJECT.flatMap((name) => words(fields[name]).map((value) => term(name, value))),
+    // A name may be typed as "Surname, Given".
+    ...PEOPLE_AND_SUBJECT.flatMap((name) => words(fields[name]).map((value) => term(name, value.replace(/,$/, "")))),
     term("in", fields.in),
     ...DAYS.map((name) => term(name, fields[name])),
     fields.hasAttachment && "has:attachment",

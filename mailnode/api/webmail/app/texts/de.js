@@ -35,6 +35,9 @@ export default {
   "block.confirm": "Sperren",
   "block.done": "{address} ist gesperrt.",
   "block.text": "Weitere E-Mails von dieser Adresse werden abgewiesen. Sie können das unter „Absenderlisten“ ändern.",
+  "block.textOfList":
+    "Das ist die Adresse einer Mailingliste. Damit sperren Sie alle ihre Beiträge, gleich von wem. Um die" +
+    " Liste zu verlassen, bestellen Sie sie besser ab.",
   "block.title": "{address} sperren?",
   "calendar.addReminder": "Erinnerung hinzufügen",
   "calendar.after": "{time} nach Beginn",

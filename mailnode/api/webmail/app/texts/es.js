@@ -35,6 +35,9 @@ export default {
   "block.confirm": "Bloquear",
   "block.done": "Se ha bloqueado a {address}.",
   "block.text": "Se rechazará el correo de esta dirección. Puede cambiarlo en «Listas de remitentes».",
+  "block.textOfList":
+    "Es la dirección de una lista de correo. Al bloquearla se bloquean todos sus mensajes, sea quien sea " +
+    "el autor. Para dejar la lista, es mejor darse de baja.",
   "block.title": "¿Bloquear a {address}?",
   "calendar.addReminder": "Añadir recordatorio",
   "calendar.after": "{time} tras el inicio",

@@ -35,6 +35,9 @@ export default {
   "block.confirm": "Bloquer",
   "block.done": "L’adresse {address} est bloquée.",
   "block.text": "Le courrier de cette adresse sera refusé. Vous pouvez changer cela dans « Listes d’expéditeurs ».",
+  "block.textOfList":
+    "C’est l’adresse d’une liste de diffusion. La bloquer bloque tous ses messages, quel qu’en soit " +
+    "l’auteur. Pour quitter la liste, désabonnez-vous plutôt.",
   "block.title": "Bloquer {address} ?",
   "calendar.addReminder": "Ajouter un rappel",
   "calendar.after": "{time} après le début",

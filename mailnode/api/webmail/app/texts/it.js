@@ -35,6 +35,9 @@ export default {
   "block.confirm": "Blocca",
   "block.done": "{address} è bloccato.",
   "block.text": "La posta da questo indirizzo sarà rifiutata. Puoi cambiarlo in «Mittenti consentiti e bloccati».",
+  "block.textOfList":
+    "È l’indirizzo di una mailing list. Bloccandolo blocchi tutti i suoi messaggi, di qualunque autore. " +
+    "Per lasciare la lista, annulla invece l’iscrizione.",
   "block.title": "Bloccare {address}?",
   "calendar.addFile": "Aggiungi al calendario",
   "calendar.addReminder": "Aggiungi un promemoria",

@@ -35,6 +35,8 @@ export default {
   "block.confirm": "ブロック",
   "block.done": "{address}をブロックしました。",
   "block.text": "今後このアドレスからのメールは拒否されます。「許可リストと拒否リスト」で変更できます。",
+  "block.textOfList":
+    "これはメーリングリストのアドレスです。ブロックすると、投稿者に関係なくすべての投稿がブロックされます。退会するには、配信停止を行ってください。",
   "block.title": "{address}をブロックしますか？",
   "calendar.addFile": "カレンダーに追加",
   "calendar.addReminder": "リマインダーを追加",

@@ -163,6 +163,9 @@ export default {
   "pane.list": "Width of the message list",
 
   "block.action": "Block sender",
+  "block.textOfList":
+    "This is the address of a mailing list. Blocking it blocks all its posts, whoever writes them. To " +
+    "leave the list, unsubscribe instead.",
   "block.title": "Block {address}?",
   "block.text": "Further mail from this address is refused. You can change that under “Allow and deny lists”.",
   "block.confirm": "Block",

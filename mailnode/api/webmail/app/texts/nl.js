@@ -35,6 +35,9 @@ export default {
   "block.confirm": "Blokkeren",
   "block.done": "{address} is geblokkeerd.",
   "block.text": "E-mail van dit adres wordt geweigerd. U kunt dit wijzigen bij ‘Toegestane en geblokkeerde afzenders’.",
+  "block.textOfList":
+    "Dit is het adres van een mailinglijst. U blokkeert daarmee alle berichten van de lijst, van wie ook." +
+    " Wilt u de lijst verlaten, meld u dan af.",
   "block.title": "{address} blokkeren?",
   "calendar.addFile": "Aan agenda toevoegen",
   "calendar.addReminder": "Herinnering toevoegen",

@@ -36,6 +36,9 @@ export default {
   "block.done": "{address} está bloqueado.",
   "block.text":
     "Os e-mails deste endereço serão recusados. Você pode mudar isso em “Remetentes permitidos e bloqueados”.",
+  "block.textOfList":
+    "Este é o endereço de uma lista de e-mail. Bloqueá-lo bloqueia todas as mensagens dela, de qualquer " +
+    "autor. Para sair da lista, cancele a inscrição.",
   "block.title": "Bloquear {address}?",
   "calendar.addFile": "Adicionar ao calendário",
   "calendar.addReminder": "Adicionar um lembrete",

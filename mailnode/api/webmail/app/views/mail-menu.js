@@ -33,7 +33,8 @@ export function senderItems(accountId, email) {
   const sender = email.from?.[0];
   if (!sender?.email) return [];
   const search = () => navigate({ ...listRoute(), search: `from:${sender.email}` });
-  const block = () => import("../mail/block.js").then(({ blockSender }) => blockSender(sender.email)).catch(showError);
+  const block = () => import("../mail/block.js")
+    .then(({ blockSender }) => blockSender(sender.email, email.id)).catch(showError);
   const isOwn = sender.email.toLowerCase() === currentSession().username.toLowerCase() ||
     foldersOfEmail(accountId, email).some(({ role }) => role === "sent" || role === "drafts");
   return [
