@@ -194,6 +194,7 @@ MADE = [
     ("MailCluster", {"removals.deferFor": "1d"}, None),
     ("MailCluster", {"organisation": {"logo": "iVBORw0KGgo\nAAAA=\n", "language": "pt-BR"}}, None),
     ("MailCluster", {"organisation.logo": "logo.png"}, "logo must be a PNG"),
+    ("MailCluster", {"organisation.logo": "iVBORw0KGgoA" * 6000}, "at most 45 KiB"),
     ("MailCluster", {"organisation.language": "German"}, "language must be a language tag"),
     ("MailCluster", {"organisation.links": [{"label": "Legal", "url": "https://example.org/legal"}]}, None),
     ("MailCluster", {"organisation.links": [{"label": "Legal", "url": "javascript:go()"}]}, "url must start with"),

@@ -307,3 +307,14 @@ def test_an_approval_keeps_the_owner_on_record_and_adds_nobody_for_a_secured_acc
         console.visitor().post(link, {"decision": "approve"})
         eventually(lambda: states() == ["failed", "applied"])
         assert members(console, BOARD).keys() == {ALICE, GUEST}
+
+
+def test_the_held_posts_of_a_banned_sender_are_marked_and_not_approved(console):
+    olga, pest = portal.signed_in(console.dev, OLGA), "pest@outside.example"
+    for author, subject in [(pest, "Cheap pens"), ("friend@outside.example", "Regatta")]:
+        assert from_outside(console, author, TEAM, subject) == 250
+    assert "The sender is banned" in olga.post(page(TEAM), {"rule": "ban", "sender": pest}).visible
+    done = olga.post(page(TEAM), {"decide": "approve", "all": olga.get(page(TEAM)).field("all")})
+    assert "Still held, because the sender is banned: " in done.visible and "Cheap pens" in done.visible
+    eventually(lambda: received(console.dev, BOB, "Regatta"))
+    assert not received(console.dev, BOB, "Cheap pens")

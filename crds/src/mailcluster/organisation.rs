@@ -15,9 +15,11 @@ pub struct Organisation {
     #[schemars(length(min = 1, max = 100), regex(pattern = LINE_PATTERN))]
     pub name: Option<String>,
 
-    /// A PNG, JPEG, WebP or SVG file of at most 45 KiB, in base64 or as a `data:` URL. It is shown 30 pixels high.
+    /// A PNG, JPEG, WebP or SVG file of at most 45 KiB, in base64 or as a `data:` URL. It is shown 30 pixels high,
+    /// on white.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 65536))]
+    #[schemars(length(max = 400_000))]
+    #[x_kube(validation = Rule::new("size(self) <= 65536").message("logo must be a file of at most 45 KiB; scale it down"))]
     #[x_kube(validation = Rule::new(r"self.matches('^(data:image/[a-z+]+;base64,)?(iVBORw0KGgo|/9j/|UklGR|PHN2Z|PD94b|PCE|77u/|Cj[wx]|DQo8)[A-Za-z0-9+/[:space:]]*=?[[:space:]]*=?[[:space:]]*$')")
         .message("logo must be a PNG, JPEG, WebP or SVG file in base64, as `base64 < logo.png` prints it, not a path or a link"))]
     pub logo: Option<String>,

@@ -52,6 +52,9 @@ pub(super) struct TraceArgs {
     limit: u32,
 }
 
+/// Newsletters and ticket systems have an envelope sender that their readers never see.
+const ENVELOPE_HINT: &str = "senders are matched by their envelope address, which may differ from From; try the recipient's address\n";
+
 pub(super) async fn run(target: &Target, format: Format, args: &TraceArgs) -> Result<(), Failure> {
     let now = Timestamp::now();
     // Zero means no bound.
@@ -83,7 +86,11 @@ pub(super) async fn run(target: &Target, format: Format, args: &TraceArgs) -> Re
         }
         None => search(request).await?,
     };
-    output::print(format, &Trace::from(found), text)
+    let is_by_sender = args.address.is_some() || args.from.is_some();
+    output::print(format, &Trace::from(found), |trace| {
+        let is_hinted = is_by_sender && trace.messages.is_empty();
+        text(trace) + if is_hinted { ENVELOPE_HINT } else { "" }
+    })
 }
 
 /// The newest `limit` messages of two searches, each once.

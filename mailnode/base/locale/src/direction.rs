@@ -12,8 +12,11 @@ pub fn subject_direction(subject: &str) -> &'static str {
     if rest.chars().find(|c| c.is_alphabetic()).is_some_and(is_right_to_left) { "rtl" } else { "ltr" }
 }
 
-/// The text after a leading `[tag]`, or after a short word and a colon.
+/// The text after a leading `[tag]`, a ticket's number, or a short word and a colon.
 fn after_prefix(text: &str) -> Option<&str> {
+    if let Some(numbered) = text.strip_prefix('#') {
+        return Some(numbered.trim_start_matches(|c: char| c.is_ascii_digit()));
+    }
     if let Some(tagged) = text.strip_prefix('[') {
         return Some(tagged.split_once(']')?.1);
     }
@@ -38,6 +41,7 @@ mod tests {
         for (subject, direction) in [
             ("Re: تقرير Excel الشهري", "rtl"),
             ("RE : AW[2]: [staff] 2027 שלום", "rtl"),
+            ("#12 Re: שלום", "rtl"),
             ("تقرير: Excel", "rtl"),
             ("Report on تقرير: الشهري", "ltr"),
             ("Re: Lunch", "ltr"),

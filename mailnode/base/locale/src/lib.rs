@@ -113,6 +113,11 @@ impl Locale {
         at.to_zoned(self.zone.clone()).strftime(&(self.time_layout() + " %Z")).to_string()
     }
 
+    /// A figure such as `1.5 MiB`, with the decimal separator of the language.
+    pub fn decimal(&self, figure: &str) -> String {
+        figure.replace('.', if ["en", "ja"].contains(&self.language) { "." } else { "," })
+    }
+
     /// Translates one of our own HTML pages, and says so at the end of its `<main>`.
     pub fn page(&self, page: &str) -> String {
         let Some(catalogue) = Catalogue::of(self.language) else { return page.to_owned() };

@@ -58,7 +58,7 @@ impl Lists {
     }
 
     /// Those of the addresses that the resource or an owner has banned.
-    pub(crate) async fn banned<'a>(
+    pub async fn banned<'a>(
         &self,
         record: &ListRecord,
         addresses: &'a [Address],

@@ -5,7 +5,7 @@ use quorumail_store::Timestamp;
 
 /// A size such as `1.5 MiB`.
 pub(crate) fn bytes(bytes: u64) -> String {
-    quorumail_types::size::rounded(bytes as f64)
+    crate::locale::current().decimal(&quorumail_types::size::rounded(bytes as f64))
 }
 
 /// A time such as `3 Feb 2027, 14:05 UTC`, in the user's time zone and as the user's region writes it.

@@ -5,7 +5,6 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::Response,
 };
-use quorumail_locale::subject_direction;
 use quorumail_pages::{
     menu::{self, Entries, Section},
     response::{self, Policy},
@@ -98,11 +97,6 @@ impl Layout {
             section if section.starts_with("/account/") => "narrow",
             _ => "guide",
         }
-    }
-
-    /// The value of `dir` for the heading, which may be a ticket's number and subject.
-    pub(crate) fn direction(&self) -> &'static str {
-        subject_direction(self.title.trim_start_matches(|c: char| c == '#' || c.is_ascii_digit()))
     }
 
     pub(crate) fn sections(&self) -> Vec<Section> {

@@ -1,6 +1,7 @@
 //! The sender and subject by which a list identifies a message.
 
 use quorumail_authentication::from;
+use quorumail_locale::translate;
 use quorumail_message::{headers, mime};
 
 use crate::portal::format;
@@ -21,11 +22,15 @@ impl Heading {
         let header = headers::header_section(start);
         let subject = mime::field(header, "Subject").map(|raw| quorumail_text::decode_header(&raw));
         let author = from::authors(header).ok().and_then(|authors| authors.into_iter().next());
-        let shown = |text: Option<String>, missing: &str| {
+        let shown = |text: Option<String>, missing: String| {
             let line = text.map(|text| format::one_line(&text, MAX_CHARS));
-            line.filter(|line| !line.is_empty()).unwrap_or_else(|| missing.to_owned())
+            line.filter(|line| !line.is_empty()).unwrap_or(missing)
         };
-        Self { from: shown(author, "(no sender)"), subject: shown(subject, "(no subject)") }
+        let locale = crate::locale::current();
+        Self {
+            from: shown(author, translate!(locale, "(no sender)")),
+            subject: shown(subject, translate!(locale, "(no subject)")),
+        }
     }
 }
 

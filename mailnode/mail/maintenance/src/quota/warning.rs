@@ -44,8 +44,8 @@ pub(super) fn compose(
         Limit::Bytes => translate!(
             locale,
             "It uses {used} of {limit}.",
-            used = size(usage.bytes),
-            limit = size(quota.bytes)
+            used = locale.decimal(&size(usage.bytes)),
+            limit = locale.decimal(&size(quota.bytes))
         ),
         Limit::Messages => translate!(
             locale,

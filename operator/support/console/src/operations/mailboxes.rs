@@ -186,9 +186,10 @@ fn unready(mailbox: &Mailbox) -> Option<(Badge, &str)> {
 /// `needle` is in lower case, as addresses are.
 fn matches(mailbox: &Mailbox, needle: &str) -> bool {
     let spec = &mailbox.spec;
+    let searchable = |text: &str| quorumail_text::without_accents(&quorumail_text::fold(text)).into_owned();
     spec.address.contains(needle)
         || spec.aliases.iter().any(|alias| alias.contains(needle))
-        || spec.display_name.as_ref().is_some_and(|name| name.to_lowercase().contains(needle))
+        || spec.display_name.as_ref().is_some_and(|name| searchable(name).contains(&searchable(needle)))
 }
 
 /// By address.

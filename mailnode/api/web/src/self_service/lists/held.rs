@@ -6,6 +6,7 @@ use askama::Template;
 use axum::extract::Path;
 use quorumail_access::groups::CommandFailure;
 use quorumail_lists::Decision;
+use quorumail_locale::translate;
 use quorumail_message::Address;
 use quorumail_store::{ListPost, ListRecord, ListRole, PostState, QueueId, Refusal};
 use quorumail_text::Preview;
@@ -19,6 +20,7 @@ const MAX_REQUESTS: usize = 100;
 const MAX_CHARS: usize = 320;
 /// As in the form.
 const MAX_REASON_CHARS: usize = 1000;
+const SENDER_BANNED: &str = "The sender is banned, so this cannot be approved.";
 
 pub(super) struct Waiting {
     /// Oldest first.
@@ -58,7 +60,15 @@ impl Waiting {
         posts.sort_by_key(|post| post.arrived);
         let more = asking.len().saturating_sub(MAX_REQUESTS);
         asking.truncate(MAX_REQUESTS);
-        Ok(Self { posts: posts.iter().filter_map(HeldPost::of).collect(), asking, more })
+        let banned = banned_authors(visit, list, &posts).await?;
+        let shown = |post: &ListPost| {
+            let mut held = HeldPost::of(post)?;
+            if banned.contains(&post.author) {
+                held.reason = SENDER_BANNED.to_owned();
+            }
+            Some(held)
+        };
+        Ok(Self { posts: posts.iter().filter_map(shown).collect(), asking, more })
     }
 }
 
@@ -66,18 +76,31 @@ impl HeldPost {
     /// `None` for a post that is being distributed.
     fn of(post: &ListPost) -> Option<Self> {
         let PostState::Held(reason) = &post.state else { return None };
-        let shown = |text: &str, missing: &str| match format::one_line(text, MAX_CHARS) {
-            line if line.is_empty() => missing.to_owned(),
+        let locale = crate::locale::current();
+        let shown = |text: &str, missing: String| match format::one_line(text, MAX_CHARS) {
+            line if line.is_empty() => missing,
             line => line,
         };
         Some(Self {
             id: post.id.to_string(),
-            author: shown(&post.author, "(no sender)"),
-            subject: shown(&post.subject, "(no subject)"),
+            author: shown(&post.author, translate!(locale, "(no sender)")),
+            subject: shown(&post.subject, translate!(locale, "(no subject)")),
             arrived: format::time(post.arrived),
             reason: format::sentence(reason),
         })
     }
+}
+
+/// The authors of these posts who have been banned since their posts were held.
+async fn banned_authors(
+    visit: &Visit,
+    list: &ListRecord,
+    posts: &[ListPost],
+) -> Result<HashSet<String>, PageError> {
+    let authors: Vec<Address> = posts.iter().filter_map(|post| post.author.parse().ok()).collect();
+    let banned = lists(visit).banned(list, &authors).await?;
+    let is_banned = |author: &&String| author.parse().is_ok_and(|who: Address| banned.contains(&&who));
+    Ok(posts.iter().map(|post| &post.author).filter(is_banned).cloned().collect())
 }
 
 fn gone() -> PageError {
@@ -141,6 +164,15 @@ pub(super) async fn decide(
     if posts.is_empty() {
         return Err(gone());
     }
+    let waiting = posts.len();
+    if decision == Some(Decision::Approve) {
+        let banned = banned_authors(visit, list, &posts).await?;
+        posts.retain(|post| !banned.contains(&post.author));
+    }
+    let kept = waiting - posts.len();
+    if posts.is_empty() {
+        return Err(PageError::invalid(SENDER_BANNED));
+    }
     audit(
         visit,
         list,
@@ -160,10 +192,11 @@ pub(super) async fn decide(
             Err(failure) => return Err(failure.into()),
         }
     }
-    match (decided, ids.len() - decided) {
-        (0, _) => Err(gone()),
-        (1, 0) => Ok(of_one.to_owned()),
-        (_, 0) => Ok(format!("{of_several}: {decided}.")),
-        (_, skipped) => Ok(format!("{of_several}: {decided}. No longer held: {skipped}.")),
-    }
+    let done = match (decided, ids.len() - kept - decided) {
+        (0, _) => return Err(gone()),
+        (1, 0) => of_one.to_owned(),
+        (_, 0) => format!("{of_several}: {decided}."),
+        (_, skipped) => format!("{of_several}: {decided}. No longer held: {skipped}."),
+    };
+    Ok(if kept == 0 { done } else { format!("{done} Still held, because the sender is banned: {kept}.") })
 }

@@ -133,7 +133,8 @@ impl Members {
         let bouncing = all.iter().filter(|row| row.member.is_bouncing).count();
         all.retain(|Row { member, name, .. }| {
             (member.is_bouncing || !view.only_bouncing)
-                && (member.address.key().contains(&view.search) || name.to_lowercase().contains(&view.search))
+                && (member.address.key().contains(&view.search)
+                    || searchable(name).contains(&searchable(&view.search)))
         });
         let (found, last) = (all.len(), all.len().saturating_sub(1) / PAGE_SIZE);
         let page = view.page.min(last);
@@ -150,8 +151,13 @@ impl Members {
     }
 }
 
+fn searchable(text: &str) -> String {
+    quorumail_text::without_accents(&quorumail_text::fold(text)).into_owned()
+}
+
 pub(super) fn not_an_address(text: &str) -> PageError {
-    let text = format::one_line(text, MAX_CHARS);
+    // A full stop before a plain space would end the sentence for the translation.
+    let text = format::one_line(text, MAX_CHARS).replace(". ", ".\u{a0}");
     PageError::invalid(format!("\"{text}\" is not a mail address such as name@example.org."))
 }
 

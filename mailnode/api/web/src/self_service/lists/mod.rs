@@ -8,6 +8,7 @@ mod members;
 mod outside;
 mod pasted;
 mod senders;
+mod table;
 
 use std::{collections::HashMap, time::Duration};
 

@@ -2,20 +2,9 @@
 
 use quorumail_message::Address;
 
-const SEPARATORS: [char; 3] = [',', ';', '\t'];
-/// Headings of a table's columns, in lower case and without punctuation.
-const ADDRESS_HEADINGS: [&str; 9] = [
-    "address",
-    "email",
-    "emailaddress",
-    "mail",
-    "mailaddress",
-    "adresse",
-    "emailadresse",
-    "courriel",
-    "correo",
-];
-const NAME_HEADINGS: [&str; 5] = ["name", "displayname", "fullname", "nom", "nombre"];
+use super::table;
+
+pub(super) const SEPARATORS: [char; 3] = [',', ';', '\t'];
 
 /// What was meant as one address.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,8 +18,8 @@ pub(super) struct Item {
 impl Item {
     pub(super) fn new(text: &str, name: &str) -> Self {
         let text = unquoted(text).trim_end_matches('.');
-        let (text, name) = (text.strip_prefix("mailto:").unwrap_or(text), unquoted(name));
-        Self { text: text.to_owned(), name: if name == text { String::new() } else { name.to_owned() } }
+        let (text, name) = (text.strip_prefix("mailto:").unwrap_or(text), unquoted_name(name));
+        Self { text: text.to_owned(), name: if name == text { String::new() } else { name } }
     }
 
     pub(super) fn address(&self) -> Option<Address> {
@@ -41,6 +30,15 @@ impl Item {
 fn unquoted(text: &str) -> &str {
     let text = text.trim_matches(|c: char| c.is_whitespace() || "\"'\u{200b}\u{feff}".contains(c));
     text.strip_prefix('(').and_then(|inner| inner.strip_suffix(')')).unwrap_or(text)
+}
+
+/// Quotes are removed only in pairs, because a name such as `'t Hart` begins with one. RFC 5322 3.2.4.
+fn unquoted_name(text: &str) -> String {
+    let mut name = text.trim_matches(|c: char| c.is_whitespace() || "\u{200b}\u{feff}".contains(c));
+    for (open, close) in [('"', '"'), ('\'', '\''), ('(', ')')] {
+        name = name.strip_prefix(open).and_then(|inner| inner.strip_suffix(close)).unwrap_or(name).trim();
+    }
+    name.replace("\\\"", "\"")
 }
 
 /// Whether the text can only mean one address, so that it needs no preview.
@@ -54,8 +52,8 @@ pub(super) fn is_single(text: &str) -> bool {
 
 /// Every part of the text is an item, or the name of one. Only the other columns of a table are left out.
 pub(super) fn items(text: &str) -> Vec<Item> {
-    let lines: Vec<&str> = text.split(['\r', '\n']).filter(|line| !unquoted(line).is_empty()).collect();
-    of_table(&lines).unwrap_or_else(|| lines.iter().flat_map(|line| of_line(line)).collect())
+    let text = text.trim_start_matches('\u{feff}');
+    table::items(text).unwrap_or_else(|| text.split(['\r', '\n']).flat_map(of_line).collect())
 }
 
 /// Splits at separators outside of quotes (RFC 4180 2, RFC 5322 3.2.4).
@@ -69,39 +67,18 @@ fn cells<'a>(line: &'a str, separators: &[char]) -> Vec<&'a str> {
     line.split(is_boundary).collect()
 }
 
-/// `None` unless the first line has the heading of a column of addresses.
-fn of_table(lines: &[&str]) -> Option<Vec<Item>> {
-    let (header, rows) =
-        lines.split_first().filter(|(header, rows)| !header.contains('@') && !rows.is_empty())?;
-    let separator = [SEPARATORS.into_iter().max_by_key(|separator| cells(header, &[*separator]).len())?];
-    let column = |headings: &[&str]| {
-        cells(header, &separator).into_iter().position(|cell| {
-            headings.contains(&cell.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "").as_str())
-        })
-    };
-    let (address, name) = (column(&ADDRESS_HEADINGS)?, column(&NAME_HEADINGS));
-    let mut items = Vec::new();
-    for row in rows {
-        let cells = cells(row, &separator);
-        let name = name.and_then(|name| cells.get(name)).map(|name| unquoted(name).replace("\"\"", "\""));
-        match cells.get(address).filter(|cell| cell.contains('@')).map(|cell| of_line(unquoted(cell))) {
-            Some(found) => items.extend(found.into_iter().map(|item| match &name {
-                Some(name) if item.name.is_empty() => Item::new(&item.text, name),
-                _ => item,
-            })),
-            None if cells.iter().all(|cell| unquoted(cell).is_empty()) => {}
-            None => items.push(Item::new(row, "")),
-        }
-    }
-    Some(items)
-}
-
 /// Whether a text without `@` can be a name, and is no mistyped address such as `jo.example.org`.
 fn is_name(text: &str) -> bool {
     !text.contains('@') && !text.split_whitespace().any(|word| word.trim_end_matches('.').contains('.'))
 }
 
-fn of_line(line: &str) -> Vec<Item> {
+pub(super) fn of_line(line: &str) -> Vec<Item> {
+    // Outlook separates with semicolons, and does not quote the comma of `Bloggs, Jo <jo@example.org>`.
+    if line.matches('<').count() > 1
+        && let people @ [_, _, ..] = &cells(line, &[';'])[..]
+    {
+        return people.iter().flat_map(|person| of_line(person)).collect();
+    }
     let parts: Vec<&str> = cells(line, &SEPARATORS)
         .into_iter()
         .flat_map(|cell| cell.split_inclusive('>'))
@@ -113,7 +90,10 @@ fn of_line(line: &str) -> Vec<Item> {
     if let [only] = &mut items[..]
         && only.address().is_some()
     {
-        let names = words.iter().map(|word| unquoted(word)).chain([only.name.as_str()]);
+        // A cell with a digit is a member's number, or the street, after which the name has ended.
+        let has_digit = |word: &&&str| word.contains(|c: char| c.is_ascii_digit());
+        let names = words.iter().skip_while(has_digit).take_while(|word| !has_digit(word));
+        let names = names.map(|word| unquoted_name(word)).chain([only.name.clone()]);
         only.name = names.collect::<Vec<_>>().join(" ").trim().to_owned();
         return items;
     }
@@ -187,6 +167,32 @@ mod tests {
         let table =
             "\u{feff}Name;E-Mail;Added by\r\n\"Ng; Al\";al@a.test;olga@a.test\r\n;;\r\nJo;;olga@a.test\r\n";
         assert_eq!(read(table), ["al@a.test Ng; Al", "!Jo;;olga@a.test"]);
+    }
+
+    #[test]
+    fn the_tables_of_clubs_and_address_books_give_each_member_with_a_name() {
+        for table in [
+            "Name,Address,Email\nJan de Wit,Kerkstraat 1,jan@a.test",
+            "sep=;\r\nLeden 2027;;\r\nNaam;Mail;E-mailadres;E-mail ouder\r\nJan de Wit;ja;jan@a.test;ma@a.test\r\n",
+            "Voornaam\tTussenvoegsel\tAchternaam\tE-mailadres\tTelefoon\nJan\tde\tWit\tjan@a.test\t06-123",
+            "Vorname;Name;Mailadresse\rJan;de Wit;jan@a.test\r",
+            "\"Vorname\",\"Nachname\",\"Straße\",\"E-Mail-Adresse\",\"E-Mail 2: Adresse\"\n\
+             \"Jan\",\"de Wit\",\"Hauptstr. 1\nHinterhaus\",\"jan@a.test\",\"jan2@a.test\"",
+            "1;Jan;de Wit;Kerkstraat 1;Sneek;jan@a.test",
+        ] {
+            assert_eq!(read(table), ["jan@a.test Jan de Wit"], "{table}");
+        }
+        assert_eq!(read("Name;Email\n\"Jo;jo@a.test\nAl;al@a.test"), ["jo@a.test \"Jo", "al@a.test Al"]);
+    }
+
+    #[test]
+    fn names_keep_their_parts_and_their_own_quotes() {
+        let outlook = "Smit, Jan <jan@a.test>; Berg, A. van der (Anna) <anna@a.test>; 't Hart <t@a.test>";
+        assert_eq!(
+            read(outlook),
+            ["jan@a.test Smit Jan", "anna@a.test Berg A. van der (Anna)", "t@a.test 't Hart"]
+        );
+        assert_eq!(read(r#""Jan \"de Roeier\" Smit" <jan@a.test>"#), [r#"jan@a.test Jan "de Roeier" Smit"#]);
     }
 
     #[test]
