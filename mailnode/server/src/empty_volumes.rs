@@ -19,7 +19,7 @@ pub(crate) async fn wait_for_directory(groups: &Groups) {
         if groups.directory_is_current_or_stopped().await {
             let has_accounts = || {
                 let directory = groups.directory();
-                directory.expected().is_some() || !directory.mailboxes().is_empty()
+                directory.expected().is_some() || directory.mailbox_count() > 0
             };
             if let Some(reason) = groups.empty_volumes().await {
                 if last_closed.replace(Instant::now()).is_none() {

@@ -1,7 +1,7 @@
 //! Commands and queries of the store, sent through consensus: typed on this side, bytes on the other.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -36,6 +36,8 @@ pub const WHOLE_READ_COPIES: usize = 3;
 const CHUNKS_UNDER_WAY: usize = 4;
 /// For a read of the current directory before something is refused because of it.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The share of one mailbox in the shortest pause between two periodic scans of all of them.
+const SCAN_PAUSE_PER_MAILBOX: Duration = Duration::from_millis(4);
 
 /// The clock behind [`now`]: that of the node that this process has started last.
 static CLOCK: RwLock<Option<ClusterClock>> = RwLock::new(None);
@@ -526,6 +528,21 @@ impl Groups {
     /// All partitions in use at the time of the call.
     pub fn partitions(&self) -> impl Iterator<Item = GroupId> + use<> {
         (1..=self.partition_count()).map(GroupId)
+    }
+
+    /// The pause between two scans of all mailboxes: `interval`, or longer in a large cluster, so that scanning takes a
+    /// bounded share of the CPU.
+    pub fn scan_pause(&self, interval: Duration) -> Duration {
+        let mailboxes = u32::try_from(self.directory().mailbox_count()).unwrap_or(u32::MAX);
+        interval.max(SCAN_PAUSE_PER_MAILBOX * mailboxes)
+    }
+
+    /// The partitions that this node leads, for a [`MailboxFeed`](quorumail_store::MailboxFeed).
+    pub fn led_partitions(&self) -> HashSet<PartitionId> {
+        self.partitions()
+            .filter(|group| self.consensus.leads(*group))
+            .map(|group| PartitionId(group.0))
+            .collect()
     }
 
     /// Where a message is queued: in turn over the partitions that this node leads, because then it is written by the

@@ -199,8 +199,7 @@ pub fn sample_groups(text: &mut Exposition, groups: &Groups) {
 pub fn sample_store(text: &mut Exposition, groups: &Groups) {
     let directory = groups.directory();
     text.gauge("directory_domains", "Domains served.").value(directory.domains().len());
-    text.gauge("directory_mailboxes", "Mailboxes, excluding deleted ones.")
-        .value(directory.mailboxes().len());
+    text.gauge("directory_mailboxes", "Mailboxes, excluding deleted ones.").value(directory.mailbox_count());
     text.gauge("directory_lists", "Mailing lists.").value(directory.lists().len());
     let states = sealing::states(groups);
     let count = |wanted: KeyState| states.iter().filter(|(_, state)| *state == wanted).count();

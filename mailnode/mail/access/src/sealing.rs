@@ -11,6 +11,7 @@ use parking_lot::RwLock;
 use quorumail_password::sealing::{KEY_FILE, KeyId, SealingKey};
 use quorumail_polling::coarse_sleep;
 use quorumail_store::{ACCOUNTS_LEVEL, AccountSecurity, MailboxId, Op, Operation, SecurityChange, Totp};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -50,10 +51,12 @@ pub async fn start(groups: Arc<Groups>, tls_key: PathBuf, stop: CancellationToke
         tracing::warn!(file = %file.display(), "no sealing key: TOTP keys cannot be encrypted or decrypted");
     }
     tokio::spawn(stop.run_until_cancelled_owned(async move {
+        let mut next_scan = Instant::now();
         loop {
             coarse_sleep(POLL_INTERVAL).await;
             groups.keyring.load(file.clone()).await;
-            if groups.consensus.leads(DIRECTORY) {
+            if groups.consensus.leads(DIRECTORY) && Instant::now() >= next_scan {
+                next_scan = Instant::now() + groups.scan_pause(Duration::ZERO);
                 seal_stored(&groups).await;
             }
         }

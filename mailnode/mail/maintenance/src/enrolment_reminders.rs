@@ -18,6 +18,7 @@ use crate::notice::{Notice, derive_id};
 /// In the mailbox's data: the occasion of its last reminder.
 const SENT_KEY: &str = "state/login/reminded";
 const HOUR_MILLIS: i64 = 3_600_000;
+/// Between two checks, which may read every mailbox's record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reminds the mailboxes of the partitions that this node leads, until cancelled.
@@ -30,7 +31,7 @@ pub async fn run(
     let rounds = async {
         let mut done = HashSet::new();
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep(groups.scan_pause(CHECK_INTERVAL)).await;
             let (directory, now, earlier) =
                 (groups.directory(), groups::due_time(), std::mem::take(&mut done));
             if directory.next_enrolment_deadline(now).is_none() {

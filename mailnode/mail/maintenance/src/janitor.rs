@@ -228,7 +228,7 @@ async fn purge_due(groups: &Arc<Groups>, postponed: &mut HashMap<MailboxId, Inst
     postponed.retain(|_, next| *next > Instant::now());
     let Some(now) = groups.expiry_time() else { return };
     let directory = groups.directory();
-    let mut due = directory.deleted();
+    let mut due = directory.deleted_where(|mailbox| mailbox.purge_at <= now);
     // One that was deleted during a move waits until that is finished or undone.
     due.retain(|mailbox| {
         directory.kept_until(mailbox) <= now

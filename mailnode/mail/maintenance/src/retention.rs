@@ -11,15 +11,15 @@ use quorumail_access::groups::{self, CommandFailure, Groups, INBOX};
 use quorumail_consensus::GroupId;
 use quorumail_polling::poll_pause;
 use quorumail_store::{
-    Applied, FolderId, FolderInfo, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, Octets, Op, Query, Quota,
-    Refusal, Reply, Retention, SpecialUse, Timestamp, Uid,
+    Applied, FolderId, FolderInfo, MAILBOX_DATA_LEVEL, MailboxFeed, MailboxId, MailboxRecord, Octets, Op,
+    Query, Quota, Refusal, Reply, Retention, SpecialUse, Timestamp, Uid,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::MailboxCareMetrics;
 
-/// How often the directory is searched for mailboxes whose turn has come.
+/// How often the schedule is searched for mailboxes whose turn has come.
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest time between two passes over a mailbox. It is a tenth of the shortest retention if that is less.
 const MAX_PASS_INTERVAL: Duration = Duration::from_secs(3600);
@@ -44,11 +44,11 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// Runs until cancelled.
 pub async fn run(groups: Arc<Groups>, metrics: MailboxCareMetrics, stop: CancellationToken) {
     let rounds = async {
-        let mut schedule = HashMap::new();
+        let (mut feed, mut schedule) = (MailboxFeed::new(groups.directory()), Schedule::new());
         loop {
             poll_pause(ROUND_INTERVAL).await;
             if groups.consensus.level() >= MAILBOX_DATA_LEVEL && groups.expiry_time().is_some() {
-                schedule = round(&groups, &metrics, &schedule).await;
+                round(&groups, &metrics, &mut feed, &mut schedule).await;
             }
         }
     };
@@ -58,23 +58,34 @@ pub async fn run(groups: Arc<Groups>, metrics: MailboxCareMetrics, stop: Cancell
 /// For each mailbox that this node is responsible for: the retention of its last pass, and the time of the next.
 type Schedule = HashMap<MailboxId, (Retention, Instant)>;
 
-async fn round(groups: &Groups, metrics: &MailboxCareMetrics, schedule: &Schedule) -> Schedule {
-    let mut next = Schedule::new();
-    for record in groups.directory().mailboxes() {
-        let (retention, group) = (record.retention, Groups::group(record.partition));
-        if retention.is_off() || !groups.consensus.leads(group) {
-            continue;
+async fn round(
+    groups: &Groups,
+    metrics: &MailboxCareMetrics,
+    feed: &mut MailboxFeed,
+    schedule: &mut Schedule,
+) {
+    let (changed, now) = (feed.advance(groups.led_partitions()), Instant::now());
+    let retained = |id| feed.mailbox(id).filter(|record| !record.retention.is_off());
+    for id in changed {
+        match retained(id) {
+            Some(record) if schedule.get(&id).is_some_and(|(last, _)| *last == record.retention) => {}
+            Some(record) => drop(schedule.insert(id, (record.retention, now))),
+            None => drop(schedule.remove(&id)),
         }
-        let due = match schedule.get(&record.id) {
-            Some(&(last, due)) if last == retention && Instant::now() < due => due,
-            _ => {
-                let pause = Pass { groups, metrics, record: &record, group }.run().await;
-                Instant::now() + pause
-            }
-        };
-        next.insert(record.id, (retention, due));
     }
-    next
+    let mut due: Vec<_> = schedule.iter().filter(|(_, (_, at))| *at <= now).map(|(id, _)| *id).collect();
+    due.sort_unstable();
+    for id in due {
+        let Some(record) = retained(id) else {
+            schedule.remove(&id);
+            continue;
+        };
+        let group = Groups::group(record.partition);
+        if groups.consensus.leads(group) {
+            let pause = Pass { groups, metrics, record: &record, group }.run().await;
+            schedule.insert(id, (record.retention, Instant::now() + pause));
+        }
+    }
 }
 
 fn pass_interval(retention: Retention) -> Duration {

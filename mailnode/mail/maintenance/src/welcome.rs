@@ -12,7 +12,7 @@ use quorumail_compose::{Message, Part};
 use quorumail_config::Config;
 use quorumail_message::Domain;
 use quorumail_polling::coarse_sleep;
-use quorumail_store::{LoginHistory, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, QueueId, Timestamp};
+use quorumail_store::{LoginHistory, MAILBOX_DATA_LEVEL, MailboxFeed, MailboxRecord, QueueId, Timestamp};
 use tokio_util::sync::CancellationToken;
 
 use crate::notice::{Error, Notice, derive_id};
@@ -32,23 +32,20 @@ pub async fn run(groups: Arc<Groups>, config: Arc<Config>, stop: CancellationTok
     let Some(welcome) = &config.welcome else { return };
     let letter = Letter { host: &config.hostname, origin: &config.web_origin(), text: &welcome.text };
     let rounds = async {
-        let mut done: HashSet<MailboxId> = HashSet::new();
+        let (mut feed, mut failed) = (MailboxFeed::new(groups.directory()), HashSet::new());
         loop {
             coarse_sleep(CHECK_INTERVAL).await;
             if groups.consensus.level() < MAILBOX_DATA_LEVEL {
                 continue;
             }
-            let due = due(&groups);
-            done = due.iter().map(|record| record.id).filter(|id| done.contains(id)).collect();
-            for record in due {
-                if done.contains(&record.id) {
-                    continue;
-                }
-                match send(&groups, &record, &letter).await {
-                    Ok(()) => drop(done.insert(record.id)),
-                    Err(error) => {
-                        tracing::warn!(mailbox = %record.address, %error, "failed to send a welcome message; will retry");
-                    }
+            let mut changed = feed.advance(groups.led_partitions());
+            changed.extend(failed.drain());
+            for record in changed.into_iter().filter_map(|id| feed.mailbox(id)) {
+                if is_welcome_due(&groups, &record)
+                    && let Err(error) = send(&groups, &record, &letter).await
+                {
+                    tracing::warn!(mailbox = %record.address, %error, "failed to send a welcome message; will retry");
+                    failed.insert(record.id);
                 }
             }
         }
@@ -56,16 +53,10 @@ pub async fn run(groups: Arc<Groups>, config: Arc<Config>, stop: CancellationTok
     stop.run_until_cancelled(rounds).await;
 }
 
-/// The new mailboxes with a recent login, in the partitions that this node leads.
-fn due(groups: &Groups) -> Vec<Arc<MailboxRecord>> {
-    let (directory, now) = (groups.directory(), groups::now());
-    let mut records = directory.mailboxes();
-    records.retain(|record| {
-        record.revision != PROBE_REVISION
-            && directory.logins(record.id).is_some_and(|logins| is_due(logins, now))
-            && groups.consensus.leads(Groups::group(record.partition))
-    });
-    records
+/// Whether the mailbox is new and has a recent login.
+fn is_welcome_due(groups: &Groups, record: &MailboxRecord) -> bool {
+    record.revision != PROBE_REVISION
+        && groups.directory().logins(record.id).is_some_and(|logins| is_due(logins, groups::now()))
 }
 
 fn is_due(logins: LoginHistory, now: Timestamp) -> bool {

@@ -28,8 +28,8 @@ use quorumail_polling::poll_pause;
 use quorumail_quarantine::review::is_held_by_rule;
 use quorumail_screening::{Assessment, assessment, marks};
 use quorumail_store::{
-    Change, CommandId, Flags, ListRecord, MailboxId, MailboxRecord, Op, Query, QueueClass, QueueId,
-    QueueRecipient, Quota, RecordQuery, Reply,
+    Change, CommandId, Flags, ListRecord, MailboxFeed, MailboxId, MailboxRecord, Op, Query, QueueClass,
+    QueueId, QueueRecipient, Quota, RecordQuery, Reply,
     mailbox_data::{self, INVITATION_OUTBOX_PREFIX},
 };
 use tokio::{sync::broadcast::error::TryRecvError, time::Instant};
@@ -128,8 +128,8 @@ pub(crate) async fn receive(
 pub async fn run(pipeline: Arc<Pipeline>, stop: CancellationToken) {
     let groups = &pipeline.groups;
     let rounds = async {
-        let (mut changes, mut led, mut is_behind, mut next_rescan) =
-            (groups.store.subscribe(), Vec::new(), false, Instant::now());
+        let (mut changes, mut is_behind, mut next_rescan) = (groups.store.subscribe(), false, Instant::now());
+        let mut feed = MailboxFeed::new(groups.directory());
         let mut due: HashMap<MailboxId, Instant> = HashMap::new();
         loop {
             poll_pause(CHECK_INTERVAL).await;
@@ -137,21 +137,17 @@ pub async fn run(pipeline: Arc<Pipeline>, stop: CancellationToken) {
             for _ in 0..changes.len() {
                 match changes.try_recv() {
                     Ok(Change::FolderList { mailbox, .. }) => drop(changed.insert(mailbox)),
-                    // A change of the directory may have moved or revived a mailbox.
-                    Ok(Change::Group { .. } | Change::Directory) | Err(TryRecvError::Lagged(_)) => {
-                        is_behind = true
-                    }
+                    Ok(Change::Group { .. }) | Err(TryRecvError::Lagged(_)) => is_behind = true,
                     Ok(_) => {}
                     Err(_) => break,
                 }
             }
-            let leads: Vec<_> = groups.partitions().filter(|group| groups.consensus.leads(*group)).collect();
-            let is_new_leader = leads.iter().any(|group| !led.contains(group));
-            led = leads;
-            if is_new_leader || (is_behind && now >= next_rescan) || now >= next_rescan + EXPIRY_INTERVAL {
+            if (is_behind && now >= next_rescan) || now >= next_rescan + EXPIRY_INTERVAL {
                 (is_behind, next_rescan) = (false, now + RESCAN_INTERVAL);
-                changed.extend(groups.directory().mailboxes().iter().map(|mailbox| mailbox.id));
+                feed = MailboxFeed::new(groups.directory());
             }
+            // With the mailboxes that were moved or revived, and those of a partition that this node has begun to lead.
+            changed.extend(feed.advance(groups.led_partitions()));
             changed.extend(due.extract_if(|_, at| *at <= now).map(|(id, _)| id));
             let sends: Vec<_> = with_work(groups, changed)
                 .await

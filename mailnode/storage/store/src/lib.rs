@@ -75,7 +75,7 @@ pub use directory::legal_hold::LegalHoldChange;
 pub use directory::references::Referrer;
 pub use directory::removals::{Removal, RemovedKind};
 pub use directory::sign_in::SignInRules;
-pub use directory::view::{DeletedList, DeletedMailbox, Directory, Resolution};
+pub use directory::view::{DeletedList, DeletedMailbox, Directory, MailboxFeed, Resolution};
 pub use lineage::demotion::Demotion;
 pub use lineage::divergence::{Divergence, LogDigest, Provenance};
 pub use lineage::generations::Fork;

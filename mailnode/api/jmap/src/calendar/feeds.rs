@@ -75,7 +75,7 @@ pub async fn refresh_feeds(jmap: Arc<Jmap>) {
     let stop = jmap.stop.clone();
     let work = async move {
         loop {
-            sleep(SCAN_INTERVAL).await;
+            sleep(jmap.groups.scan_pause(SCAN_INTERVAL)).await;
             let groups = Arc::clone(&jmap.groups);
             let owners = tokio::task::spawn_blocking(move || subscription::owners_due(&groups)).await;
             for owner in owners.unwrap_or_default() {

@@ -10,24 +10,19 @@
 mod level;
 mod warning;
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorumail_access::{
     data::MailboxData,
     groups::{self, Groups, INBOX},
 };
-use quorumail_consensus::GroupId;
 use quorumail_events::{Generated, Stored};
 use quorumail_message::Domain;
 use quorumail_polling::poll_pause;
 use quorumail_store::{
-    Change, CommandId, Flags, MAILBOX_DATA_LEVEL, MailboxId, MailboxRecord, Op, Query, QueueId, Quota,
-    RecordCondition, RecordQuery, RecordWrite, Reply, Store, StoredRecord, Usage, mailbox_data,
+    Change, CommandId, Flags, MAILBOX_DATA_LEVEL, MailboxFeed, MailboxId, MailboxRecord, Op, Query, QueueId,
+    Quota, RecordCondition, RecordQuery, RecordWrite, Reply, Store, StoredRecord, Usage, mailbox_data,
 };
 use tokio::{
     sync::broadcast::{Receiver, error::TryRecvError},
@@ -79,9 +74,9 @@ pub async fn run(
 /// Finds the mailboxes that need a check.
 struct Watch {
     changes: Receiver<Change>,
-    led: Vec<GroupId>,
-    /// The mailboxes with a quota in the partitions that this node leads.
-    mailboxes: HashMap<MailboxId, Arc<MailboxRecord>>,
+    feed: MailboxFeed,
+    /// The mailboxes in the partitions that this node leads that have a quota, or had one.
+    mailboxes: HashSet<MailboxId>,
     changed: HashSet<MailboxId>,
     missed_changes: bool,
     next_rescan: Instant,
@@ -91,8 +86,8 @@ impl Watch {
     fn new(store: &Store) -> Self {
         Self {
             changes: store.subscribe(),
-            led: Vec::new(),
-            mailboxes: HashMap::new(),
+            feed: MailboxFeed::new(store.directory()),
+            mailboxes: HashSet::new(),
             changed: HashSet::new(),
             missed_changes: false,
             next_rescan: Instant::now(),
@@ -101,15 +96,11 @@ impl Watch {
 
     /// The mailboxes whose usage, quota, partition or leader has changed since the last call.
     fn take_changed(&mut self, groups: &Groups) -> Vec<Arc<MailboxRecord>> {
-        let led: Vec<GroupId> = groups.partitions().filter(|group| groups.consensus.leads(*group)).collect();
-        let mut is_stale = led != self.led;
-        self.led = led;
         for _ in 0..self.changes.len() {
             match self.changes.try_recv() {
                 Ok(Change::Folder { mailbox, .. } | Change::FolderList { mailbox, .. }) => {
                     self.changed.insert(mailbox);
                 }
-                Ok(Change::Directory) => is_stale = true,
                 Ok(Change::Group { .. }) | Err(TryRecvError::Lagged(_)) => self.missed_changes = true,
                 Ok(_) => {}
                 Err(_) => break,
@@ -117,32 +108,20 @@ impl Watch {
         }
         if self.missed_changes && Instant::now() >= self.next_rescan {
             (self.missed_changes, self.next_rescan) = (false, Instant::now() + RESCAN_INTERVAL);
-            self.mailboxes.clear();
-            is_stale = true;
+            self.mailboxes.retain(|id| self.feed.mailbox(*id).is_some());
+            self.changed.extend(&self.mailboxes);
         }
-        if is_stale {
-            self.reload(groups);
+        for id in self.feed.advance(groups.led_partitions()) {
+            match self.feed.mailbox(id) {
+                Some(record) if record.quota != Quota::default() => drop(self.mailboxes.insert(id)),
+                // A mailbox whose quota was removed is still checked, which resets its state.
+                Some(_) => {}
+                None => drop(self.mailboxes.remove(&id)),
+            }
+            self.changed.insert(id);
         }
-        self.changed.drain().filter_map(|id| self.mailboxes.get(&id).cloned()).collect()
-    }
-
-    fn reload(&mut self, groups: &Groups) {
-        let before = std::mem::take(&mut self.mailboxes);
-        for record in groups.directory().mailboxes() {
-            if self.led.binary_search(&Groups::group(record.partition)).is_err() {
-                continue;
-            }
-            let old_quota = before.get(&record.id).map(|old| old.quota);
-            // A mailbox whose quota was just removed is checked once more, which resets its state.
-            if record.quota == Quota::default() && old_quota.is_none_or(|old| old == record.quota) {
-                continue;
-            }
-            let has_moved = before.get(&record.id).is_some_and(|old| old.partition != record.partition);
-            if old_quota != Some(record.quota) || has_moved {
-                self.changed.insert(record.id);
-            }
-            self.mailboxes.insert(record.id, record);
-        }
+        let changed = self.changed.drain().filter(|id| self.mailboxes.contains(id));
+        changed.filter_map(|id| self.feed.mailbox(id)).collect()
     }
 }
 

@@ -186,7 +186,7 @@ async fn members(lists: &Lists, list: &ListRecord) -> Result<Vec<AccessEntry>, M
 pub(super) fn senders(directory: &Directory, address: &Address) -> Vec<AccessEntry> {
     let (names, owner) = (directory.names(address), directory.owner(address));
     let mut entries = Vec::new();
-    for user in directory.mailboxes().iter().filter(|user| !user.send_as.is_empty()) {
+    for user in &directory.mailboxes_where(|user| !user.send_as.is_empty()) {
         let is_listed = owner
             .as_ref()
             .is_some_and(|owner| owner.id == user.id || directory.grants(owner, user).send_as());

@@ -4,6 +4,7 @@
 //! Readers and the writer hold its lock for a few map operations only.
 
 mod changes;
+mod feed;
 mod lists;
 mod removals;
 mod sign_in;
@@ -18,6 +19,7 @@ use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 pub(crate) use self::changes::DirectoryChange;
+pub use self::feed::MailboxFeed;
 use crate::{
     Address, DkimKey, Domain, DomainRecord, Forwarding, Founding, LegacyRoute, ListId, ListPart, ListRecord,
     LoginHistory, MailSettings, MailboxId, MailboxRecord, MoveRecord, PartitionId, PasswordOverride,
@@ -88,6 +90,7 @@ struct Maps {
     legacy_deliveries: HashSet<MailboxId>,
     mailboxes: HashMap<MailboxId, Arc<MailboxRecord>>,
     deleted: HashMap<MailboxId, DeletedMailbox>,
+    changes: feed::ChangeLog,
     /// Only of mailboxes that have one, also of deleted ones.
     extensions: HashMap<MailboxId, Bytes>,
     domain_extensions: HashMap<Domain, Bytes>,
@@ -327,17 +330,33 @@ impl Directory {
         domains
     }
 
-    /// All mailboxes, by id.
+    /// All mailboxes, by id. Periodic work uses a [`MailboxFeed`] instead.
     pub fn mailboxes(&self) -> Vec<Arc<MailboxRecord>> {
-        let mut mailboxes: Vec<_> = self.0.read().mailboxes.values().cloned().collect();
-        mailboxes.sort_by_key(|mailbox| mailbox.id);
+        self.mailboxes_where(|_| true)
+    }
+
+    /// The mailboxes that pass a test, by id. The test must not use the directory.
+    pub fn mailboxes_where(&self, test: impl Fn(&MailboxRecord) -> bool) -> Vec<Arc<MailboxRecord>> {
+        let mut mailboxes: Vec<_> =
+            self.0.read().mailboxes.values().filter(|one| test(one)).cloned().collect();
+        mailboxes.sort_by_cached_key(|mailbox| mailbox.id);
         mailboxes
+    }
+
+    /// The number of live mailboxes.
+    pub fn mailbox_count(&self) -> usize {
+        self.0.read().mailboxes.len()
     }
 
     /// Mailboxes that are deleted and not forgotten, by id.
     pub fn deleted(&self) -> Vec<DeletedMailbox> {
-        let mut deleted: Vec<_> = self.0.read().deleted.values().cloned().collect();
-        deleted.sort_by_key(|mailbox| mailbox.record.id);
+        self.deleted_where(|_| true)
+    }
+
+    /// Those of [`Self::deleted`] that pass a test, which must not use the directory.
+    pub fn deleted_where(&self, test: impl Fn(&DeletedMailbox) -> bool) -> Vec<DeletedMailbox> {
+        let mut deleted: Vec<_> = self.0.read().deleted.values().filter(|one| test(one)).cloned().collect();
+        deleted.sort_by_cached_key(|mailbox| mailbox.record.id);
         deleted
     }
 

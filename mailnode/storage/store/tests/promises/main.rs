@@ -30,6 +30,7 @@ mod list_digests;
 mod lists;
 mod mail_settings;
 mod mailbox_data;
+mod mailbox_feed;
 mod mailboxes;
 mod model;
 mod move_model;

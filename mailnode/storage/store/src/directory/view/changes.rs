@@ -89,6 +89,12 @@ impl Directory {
             maps.references.lists = Arc::default();
         }
         for change in changes {
+            if let DirectoryChange::Mailbox(id, _)
+            | DirectoryChange::Move(id, _)
+            | DirectoryChange::Logins(id, _) = &change
+            {
+                maps.changes.push(*id);
+            }
             maps.apply(change);
         }
         drop(maps);
@@ -106,8 +112,11 @@ impl Directory {
         for change in all {
             maps.apply(change);
         }
+        let mut current = self.0.write();
+        maps.changes = current.changes.after_gap();
         // The old maps are dropped outside the lock.
-        let _old = std::mem::replace(&mut *self.0.write(), maps);
+        let _old = std::mem::replace(&mut *current, maps);
+        drop(current);
         self.1.notify_waiters();
         self.2.notify_waiters();
     }
