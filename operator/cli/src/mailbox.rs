@@ -200,13 +200,16 @@ async fn usage(target: &Target, format: Format, addresses: &[String]) -> Result<
     found.sort_by(|a, b| a.address.cmp(&b.address));
     output::print(format, &found, |found| usage_table(found, Timestamp::now()))?;
     crate::require_complete(missing)?;
-    let known = |address: &&String| found.iter().any(|usage| usage.address == **address);
-    match wanted.iter().find(|address| !known(address)) {
-        Some(unknown) if !addresses.is_empty() => {
-            Err(Failure::Failed(format!("there is no mailbox {unknown}")))
-        }
-        _ => Ok(()),
+    match first_unknown(addresses, &found) {
+        Some(unknown) => Err(Failure::Failed(format!("there is no mailbox {unknown}"))),
+        None => Ok(()),
     }
+}
+
+/// The first of the addresses that a user has named which `found` lacks. `found` is sorted by address.
+fn first_unknown(named: &[String], found: &[Usage]) -> Option<String> {
+    let is_unknown = |address: &String| found.binary_search_by(|usage| usage.address.cmp(address)).is_err();
+    named.iter().map(|address| address.to_lowercase()).find(is_unknown)
 }
 
 fn usage_table(found: &[Usage], now: Timestamp) -> String {
@@ -392,6 +395,24 @@ mod tests {
         assert_eq!(meant(&[("team", "False")]), Ok("team".to_owned()));
         assert_eq!(meant(&[("spy", "False"), ("team", "False")]), Err(2));
         assert_eq!(meant(&[]), Err(0));
+    }
+
+    /// A search of all rows for each address would take 45 billion comparisons.
+    #[test]
+    fn an_unknown_address_is_found_without_comparing_all_pairs() {
+        let mut named: Vec<String> =
+            (0..300_000).map(|number| format!("user{number:06}@example.org")).collect();
+        let row = |address: &String| Usage {
+            address: address.clone(),
+            bytes: 0,
+            messages: 0,
+            partition: 1,
+            last_login: None,
+        };
+        let found: Vec<Usage> = named.iter().map(row).collect();
+        named.extend(["User000007@example.org".to_owned(), "Nobody@example.org".to_owned()]);
+        assert_eq!(first_unknown(&named, &found).as_deref(), Some("nobody@example.org"));
+        assert_eq!(first_unknown(&[], &found), None);
     }
 
     #[test]
