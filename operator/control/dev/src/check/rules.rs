@@ -1,5 +1,7 @@
 //! Evaluates the CEL rules, patterns and list constraints of a CustomResourceDefinition, and words the violations.
 
+use std::collections::HashSet;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray,
 };
@@ -73,12 +75,13 @@ pub(super) fn walk(path: &str, value: &Value, schema: &JSONSchemaProps, judge: J
             if let Some(min) = schema.min_items.filter(|min| (items.len() as i64) < *min) {
                 problems.push(Violation::of(path, &format!("has too few items; it needs at least {min}")));
             }
+            let mut keys = HashSet::new();
             for (index, item) in items.iter().enumerate() {
                 // A string is identified by its value.
                 let path = if item.is_string() { path.to_owned() } else { format!("{path}[{index}]") };
                 problems.extend(walk(&path, item, item_schema, judge.below(None)));
                 if let Some([key]) = schema.x_kubernetes_list_map_keys.as_deref()
-                    && items[..index].iter().any(|earlier| earlier[key] == item[key])
+                    && !keys.insert(&item[key])
                 {
                     let text = format!("{} is used twice; keep one entry", item[key]);
                     problems.push(Violation::of(&format!("{path}.{key}"), &text));

@@ -291,3 +291,13 @@ fn every_rule_and_pattern_of_the_definitions_compiles() {
         }
     }
 }
+
+/// Comparing each item with all earlier ones would take five billion comparisons.
+#[test]
+fn a_repeated_key_of_a_long_list_is_found_without_comparing_all_pairs() {
+    let schema =
+        json!({"type": "array", "items": {"type": "object"}, "x-kubernetes-list-map-keys": ["address"]});
+    let items: Value = (0..100_000).chain([7]).map(|number| json!({"address": number})).collect();
+    let found = rules::walk("members", &items, &serde_json::from_value(schema).unwrap(), rules::Judge::Dev);
+    assert_eq!(messages(found), ["members[100000].address 7 is used twice; keep one entry"]);
+}
