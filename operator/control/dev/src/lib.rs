@@ -57,6 +57,7 @@ use std::{
     io::{self, IsTerminal as _},
     net::SocketAddr,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -198,7 +199,7 @@ pub async fn run_with(mut options: Options, extras: Extras) -> Result<(), DevErr
 async fn start(mut options: Options, state: Option<State>, extras: Extras) -> Result<(), DevError> {
     let stop = stop_on_signals().map_err(DevError::Signals)?;
     let program = find_mailnode(options.mailnode.as_deref())?;
-    let resources = initial_resources(&mut options)?;
+    let resources = Arc::new(initial_resources(&mut options)?);
     let spec = the_cluster(&resources)?;
     if spec.is_some_and(Extended::is_hibernating) {
         tell!(
@@ -248,6 +249,7 @@ async fn start(mut options: Options, state: Option<State>, extras: Extras) -> Re
     let told = BTreeSet::new();
     let mut service = Service {
         options,
+        resources,
         extras,
         takeover,
         repository_problems,
@@ -323,6 +325,8 @@ struct Service {
     /// Before `state`, so that its tasks end before a temporary directory is removed.
     console: Console,
     options: Options,
+    /// The last reading of the files.
+    resources: Arc<Manifests>,
     extras: Extras,
     /// Present if the cluster started as a standby or a recovery.
     takeover: Option<Takeover>,
@@ -451,8 +455,8 @@ impl Service {
     }
 
     /// Reads the files, with the changes that the console made.
-    fn load(&self) -> Manifests {
-        overlay::load(&self.options.files, self.state.path())
+    fn load(&self) -> Arc<Manifests> {
+        overlay::load(&self.options.files, self.state.path(), Arc::clone(&self.resources))
     }
 
     fn mount(&mut self, resources: &Manifests) {
@@ -463,9 +467,12 @@ impl Service {
     /// Brings accounts and nodes on; answers when to look again.
     async fn apply_once(&mut self, fleet: &mut Fleet) -> After {
         let (files, dir) = (self.options.files.clone(), self.state.path().to_owned());
-        let Ok(resources) = tokio::task::spawn_blocking(move || overlay::load(&files, &dir)).await else {
+        let last = Arc::clone(&self.resources);
+        let Ok(resources) = tokio::task::spawn_blocking(move || overlay::load(&files, &dir, last)).await
+        else {
             return After::Retry;
         };
+        self.resources = Arc::clone(&resources);
         self.mount(&resources);
         if let Err(error) = self.hold_level(&resources).await {
             tell!("cannot apply spec.update.keepRollback: {error}");

@@ -7,6 +7,7 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use quorumail_desk::DeskError;
@@ -15,7 +16,7 @@ use serde_json::{Map, Value, json};
 
 pub use crate::compat::resources;
 use crate::{
-    resources::{DEFAULT_NAMESPACE, Manifests},
+    resources::{DEFAULT_NAMESPACE, Manifests, Written},
     state::{self, StateError},
 };
 
@@ -116,18 +117,22 @@ pub(crate) fn sources(dir: &Path) -> Result<Option<Vec<PathBuf>>, StateError> {
     state::read_json(&dir.join(SOURCES))
 }
 
-/// Reads `files` with the overlay of the state directory `dir`.
-pub(crate) fn load(files: &[PathBuf], dir: &Path) -> Manifests {
+/// Reads `files` with the overlay of the state directory `dir`. Returns `last`, an earlier reading of the same files,
+/// if nothing has changed.
+pub(crate) fn load(files: &[PathBuf], dir: &Path, last: Arc<Manifests>) -> Arc<Manifests> {
     let stored = match Overlay::read(dir) {
         Ok(stored) => stored,
         Err(error) => {
             // The problem also keeps the overlay's accounts from being deleted.
             let mut resources = Manifests::load(files);
             resources.problems.push(error.to_string());
-            return resources;
+            return Arc::new(resources);
         }
     };
-    let mut resources = Manifests::load_with(files, stored.clone(), &dir.join(FILE));
+    if last.is_current(files, &stored) {
+        return last;
+    }
+    let mut resources = last.reload(files, stored.clone(), &dir.join(FILE));
     // An edit that has won must stay so when it is undone. A file that is half written has not won anything.
     if resources.overlay != stored && resources.problems.is_empty() && resources.files_are_unchanged() {
         let saved = state::lock(&dir.join(LOCK)).and_then(|_lock| {
@@ -135,7 +140,7 @@ pub(crate) fn load(files: &[PathBuf], dir: &Path) -> Manifests {
         });
         resources.ignored.extend(saved.err().map(|error| error.to_string()));
     }
-    resources
+    Arc::new(resources)
 }
 
 /// The resources of the `quorumail dev` whose state directory is `dir`, without status.
@@ -163,7 +168,7 @@ pub fn objects(dir: &Path) -> Result<(Vec<StoredObject>, usize), DeskError> {
     let mut all: Vec<_> =
         fixed.map(|one| StoredObject { in_force: one.clone(), written: Some(one) }).collect();
     for uid in origins.keys() {
-        let written = written.get(uid).cloned();
+        let written = written.get(uid).and_then(Written::value);
         all.extend(overlay.in_force(uid, &written).map(|in_force| StoredObject { in_force, written }));
     }
     Ok((all, problems.len()))
@@ -182,10 +187,10 @@ pub fn create(dir: &Path, manifest: Value) -> Result<u64, DeskError> {
 
 /// An object as it is in force, with a `resourceVersion` for a conditional [`patch`].
 pub(crate) fn get(dir: &Path, kind: &str, namespace: &str, name: &str) -> Result<Value, DeskError> {
-    let (uid, mut resources) = (format!("{kind}/{namespace}/{name}"), manifests(dir)?);
+    let (uid, resources) = (format!("{kind}/{namespace}/{name}"), manifests(dir)?);
     let mut object = resources
         .overlay
-        .in_force(&uid, &resources.written.remove(&uid))
+        .in_force(&uid, &resources.written.get(&uid).and_then(Written::value))
         .ok_or_else(|| not_found(kind, name))?;
     object["metadata"]["resourceVersion"] = version(&object).into();
     Ok(object)
@@ -301,7 +306,7 @@ fn edit_loaded(
     uid: String,
     edit: impl FnOnce(Option<Value>) -> Result<Option<Value>, DeskError>,
 ) -> Result<(), DeskError> {
-    let base = written.get(&uid).cloned();
+    let base = written.get(&uid).and_then(Written::value);
     let object = edit(overlay.in_force(&uid, &base))?;
     let problems = object.clone().map(Manifests::validate).unwrap_or_default();
     if !problems.is_empty() {
@@ -352,8 +357,12 @@ mod tests {
             fs::write(self.dir().join("all.yaml"), mailbox(name, spec).to_string()).unwrap();
         }
 
+        fn load(&self, last: Arc<Manifests>) -> Arc<Manifests> {
+            load(&[self.dir().join("all.yaml")], self.dir(), last)
+        }
+
         fn spec(&self, name: &str) -> Option<MailboxSpec> {
-            let resources = load(&[self.dir().join("all.yaml")], self.dir());
+            let resources = self.load(Arc::default());
             assert_eq!(resources.problems, Vec::<String>::new());
             let found = resources.mailboxes.iter().find(|found| found.metadata.name.as_deref() == Some(name));
             found.map(|found| found.spec.clone())
@@ -367,6 +376,44 @@ mod tests {
     fn mailbox(name: &str, mut spec: Value) -> Value {
         spec["address"] = format!("{name}@example.org").into();
         json!({"apiVersion": "quorumail.io/v1alpha1", "kind": "Mailbox", "metadata": {"name": name}, "spec": spec})
+    }
+
+    #[test]
+    fn files_are_parsed_again_only_after_a_change() {
+        let setup = Setup::new();
+        let first = setup.load(Arc::default());
+        assert!(Arc::ptr_eq(&first, &setup.load(first.clone())));
+
+        setup.patch("alice", json!({"suspended": true})).unwrap();
+        let patched = setup.load(first);
+        assert!(patched.mailboxes[0].spec.suspended);
+        setup.write("bob", json!({}));
+        assert_eq!(setup.load(patched).mailboxes[0].spec.address, "bob@example.org");
+
+        let dir = tempfile::tempdir().unwrap();
+        let reload = |last| load(&[dir.path().to_owned()], dir.path().join("state").as_path(), last);
+        let empty = reload(Arc::default());
+        fs::write(dir.path().join("new.yaml"), mailbox("carol", json!({})).to_string()).unwrap();
+        let added = reload(empty);
+        assert_eq!(added.mailboxes.len(), 1);
+        fs::remove_file(dir.path().join("new.yaml")).unwrap();
+        assert_eq!(reload(added).mailboxes.len(), 0);
+    }
+
+    #[test]
+    fn a_reading_shares_the_unchanged_mailboxes_of_the_last_one_and_keeps_their_order() {
+        let setup = Setup::new();
+        let read = |names: &[&str], last| {
+            let text: String = names.iter().map(|name| mailbox(name, json!({})).to_string()).collect();
+            fs::write(setup.dir().join("all.yaml"), text).unwrap();
+            setup.load(last)
+        };
+        let first = read(&["alice"], Arc::default());
+        let appended = read(&["alice", "bob"], first.clone());
+        assert!(Arc::ptr_eq(&first.mailboxes[0], &appended.mailboxes[0]));
+
+        let swapped = read(&["bob", "alice"], appended);
+        assert_eq!(json!(swapped.mailboxes), json!(read(&["bob", "alice"], Arc::default()).mailboxes));
     }
 
     #[test]
@@ -385,7 +432,7 @@ mod tests {
     #[test]
     fn a_cutover_that_overrides_the_file_names_the_way_back() {
         let setup = Setup::new();
-        let notes = || load(&[setup.dir().join("all.yaml")], setup.dir()).ignored;
+        let notes = || setup.load(Arc::default()).ignored.clone();
         setup.write("alice", json!({"delivery": "Legacy"}));
         setup.patch("alice", json!({"delivery": "Local"})).unwrap();
         assert!(notes().concat().contains("the way back"));
@@ -430,7 +477,7 @@ mod tests {
             assert!(matches!(setup.patch("alice", spec), Err(DeskError::Invalid(_))));
         }
         fs::write(setup.dir().join(FILE), "{").unwrap();
-        assert_eq!(load(&[], setup.dir()).problems.len(), 1);
+        assert_eq!(load(&[], setup.dir(), Arc::default()).problems.len(), 1);
     }
 
     #[test]

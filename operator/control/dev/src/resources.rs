@@ -4,7 +4,7 @@
 //! and `.json` files, not those of directories inside.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     fmt, fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -16,7 +16,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
     jiff::Timestamp,
 };
-use kube::{Resource as _, ResourceExt as _, core::object::HasSpec};
+use kube::{Resource, ResourceExt as _, core::object::HasSpec};
 use quorumail_crds::{
     BackupPolicy, GROUP, MailBackup, MailCluster, MailDirectory, MailDomain, MailIncident, MailMigration,
     MailPolicy, MailRestore, Mailbox, MailingList, SupportDesk, VERSION,
@@ -79,6 +79,56 @@ pub(crate) struct SourceFile {
     pub(crate) objects: usize,
 }
 
+/// An object as compact JSON, which takes a tenth of the memory of a [`Value`].
+#[derive(Debug, Clone)]
+pub(crate) struct Written(Box<str>);
+
+impl Written {
+    pub(crate) fn value(&self) -> Option<Value> {
+        serde_json::from_str(&self.0).ok()
+    }
+}
+
+/// The valid objects of one kind, by the hash of their JSON. The next reading of the files shares those that have not
+/// changed, and does not check them again.
+#[derive(Debug, Clone)]
+struct Validated<K> {
+    current: HashMap<blake3::Hash, Arc<K>>,
+    /// Of the previous reading, until this one is complete.
+    previous: HashMap<blake3::Hash, Arc<K>>,
+}
+
+impl<K> Default for Validated<K> {
+    fn default() -> Self {
+        Self { current: HashMap::new(), previous: HashMap::new() }
+    }
+}
+
+impl<K: Resource + Clone> Validated<K> {
+    /// `set_meta` adds what depends on the object's place in the files.
+    fn take(
+        &mut self,
+        value: Value,
+        check: impl FnOnce(Value) -> Result<K, Vec<String>>,
+        set_meta: impl FnOnce(&mut ObjectMeta),
+    ) -> Result<Arc<K>, Vec<String>> {
+        let hash = blake3::hash(value.to_string().as_bytes());
+        let mut object = self.previous.remove(&hash).map_or_else(|| check(value).map(Arc::new), Ok)?;
+        let mut meta = object.meta().clone();
+        set_meta(&mut meta);
+        if meta != *object.meta() {
+            *Arc::make_mut(&mut object).meta_mut() = meta;
+        }
+        self.current.insert(hash, Arc::clone(&object));
+        Ok(object)
+    }
+
+    /// The state in which the next reading begins.
+    fn next(&self) -> Self {
+        Self { current: HashMap::with_capacity(self.current.len()), previous: self.current.clone() }
+    }
+}
+
 /// What the files hold.
 #[derive(Debug, Default, Clone)]
 pub struct Manifests {
@@ -110,7 +160,7 @@ pub struct Manifests {
     /// The changes that were laid over the files.
     pub(crate) overlay: Overlay,
     /// MailDomains, Mailboxes and MailingLists as the files have them, by uid.
-    pub(crate) written: BTreeMap<String, Value>,
+    pub(crate) written: BTreeMap<String, Written>,
     /// Namespaces with a SupportDesk that has an error.
     pub(crate) invalid_desks: BTreeSet<String>,
     /// Only their targets are used.
@@ -122,6 +172,8 @@ pub struct Manifests {
     /// Names of the objects of other API groups.
     foreign: BTreeSet<String>,
     objects: usize,
+    valid_mailboxes: Validated<Extended<Mailbox>>,
+    valid_lists: Validated<Extended<MailingList>>,
 }
 
 impl Manifests {
@@ -137,7 +189,13 @@ impl Manifests {
 
     /// Reads them with the changes of `overlay`, which is kept in `overlay_file`.
     pub(crate) fn load_with(paths: &[PathBuf], overlay: Overlay, overlay_file: &Path) -> Self {
-        let mut resources = Self { overlay, ..Self::default() };
+        Self::default().reload(paths, overlay, overlay_file)
+    }
+
+    /// As [`Self::load_with`]. Checks only the Mailboxes and MailingLists that differ from these.
+    pub(crate) fn reload(&self, paths: &[PathBuf], overlay: Overlay, overlay_file: &Path) -> Self {
+        let (valid_mailboxes, valid_lists) = (self.valid_mailboxes.next(), self.valid_lists.next());
+        let mut resources = Self { overlay, valid_mailboxes, valid_lists, ..Self::default() };
         for path in paths {
             match files(path) {
                 Ok(files) => files.iter().for_each(|file| resources.load_file(file)),
@@ -152,6 +210,8 @@ impl Manifests {
             let problems = resources.take_ours(&origin, object).err().unwrap_or_default();
             resources.problems.extend(problems.into_iter().map(|problem| format!("{origin}: {problem}")));
         }
+        resources.valid_mailboxes.previous = HashMap::new();
+        resources.valid_lists.previous = HashMap::new();
         production::leave_out(&mut resources);
         resources
     }
@@ -194,7 +254,7 @@ impl Manifests {
         if self.written.contains_key(&uid) {
             return Err(twice());
         }
-        self.written.insert(uid.clone(), value.clone());
+        self.written.insert(uid.clone(), Written(value.to_string().into()));
         let is_legacy = value["spec"]["delivery"] == "Legacy";
         let Some(value) = self.overlay.apply(&uid, value) else { return Ok(()) };
         if is_legacy && value["spec"]["delivery"] == "Local" {
@@ -220,19 +280,30 @@ impl Manifests {
 
     fn load_text(&mut self, file: &Path, text: &str) {
         let before = self.objects;
-        for (number, document) in (1..).zip(yaml::documents(text)) {
+        let mut number = 0;
+        yaml::for_each_document(text, |document| {
+            number += 1;
             match document {
                 Ok(Value::Null) => {}
                 Ok(value) => self.take(file, number, value),
                 Err(error) => self.unreadable(file, &format!("document {number}: {error}")),
             }
-        }
+        });
         self.files.insert(file.to_owned(), SourceFile { text: text.into(), objects: self.objects - before });
     }
 
     /// Whether every file still has the text that was loaded.
     pub(crate) fn files_are_unchanged(&self) -> bool {
         self.files.iter().all(|(path, file)| read(path).is_ok_and(|text| *text == *file.text))
+    }
+
+    /// Whether these resources have no error, and a new reading of the same `paths` with `overlay` would equal them.
+    pub(crate) fn is_current(&self, paths: &[PathBuf], overlay: &Overlay) -> bool {
+        let listed: io::Result<Vec<_>> = paths.iter().map(|path| files(path)).collect();
+        self.problems.is_empty()
+            && self.overlay == *overlay
+            && listed.is_ok_and(|listed| BTreeSet::from_iter(listed.concat()).iter().eq(self.files.keys()))
+            && self.files_are_unchanged()
     }
 
     /// Whether the files have this object, or one of the same name whose kind is unknown.
@@ -431,15 +502,14 @@ impl Manifests {
                 self.mail_policies.push(Arc::new(policy));
             }
             "MailingList" => {
-                let mut list: Extended<MailingList> = checked_extended(&check::LIST, value, |_| Vec::new())?;
-                meta(list.meta_mut());
-                self.lists.push(Arc::new(list));
+                let check = |value| checked_extended(&check::LIST, value, |_| Vec::new());
+                self.lists.push(self.valid_lists.take(value, check, meta)?);
             }
             _ => {
-                let mut mailbox: Extended<Mailbox> =
-                    checked_extended(&check::MAILBOX, value, |m: &Mailbox| check::mailbox_values(&m.spec))?;
-                meta(mailbox.meta_mut());
-                self.mailboxes.push(Arc::new(mailbox));
+                let check = |value| {
+                    checked_extended(&check::MAILBOX, value, |m: &Mailbox| check::mailbox_values(&m.spec))
+                };
+                self.mailboxes.push(self.valid_mailboxes.take(value, check, meta)?);
             }
         }
         self.origins.insert(uid, origin.clone());
@@ -447,7 +517,7 @@ impl Manifests {
     }
 
     /// Where an object is written.
-    pub fn origin<K: kube::Resource>(&self, object: &K) -> String {
+    pub fn origin<K: Resource>(&self, object: &K) -> String {
         let origin = object.meta().uid.as_ref().and_then(|uid| self.origins.get(uid));
         origin.map_or_else(|| object.name_any(), ToString::to_string)
     }

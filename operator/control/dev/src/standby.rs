@@ -1,6 +1,6 @@
 //! `spec.standby` and `spec.recovery`: resolves the source once, requests the promotion, and pauses the accounts.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -111,7 +111,7 @@ impl Service {
         changed: &mut mpsc::Receiver<()>,
         has_started: &watch::Sender<bool>,
     ) {
-        let (mut resources, mut reload_at, mut reported) = (Manifests::default(), Instant::now(), None);
+        let (mut resources, mut reload_at, mut reported) = (Arc::default(), Instant::now(), None);
         while let Some(takeover) = self.takeover.clone().filter(|takeover| takeover.standby.is_some()) {
             sleep(POLL_INTERVAL).await;
             if changed.try_recv().is_ok() || Instant::now() >= reload_at {

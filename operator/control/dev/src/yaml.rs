@@ -69,24 +69,26 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
 
 /// The documents of a file. They end with the first syntax error, since nothing after it can be delimited.
 pub fn documents(text: &str) -> Vec<Result<Value, Error>> {
-    // YAML parsers reject some JSON: escaped surrogate pairs, and several objects without `---` between them.
-    let json: Result<Vec<Yaml>, _> = serde_json::Deserializer::from_str(text).into_iter().collect();
-    if let Ok(documents) = json {
-        return documents.into_iter().map(to_json).collect();
-    }
     let mut documents = Vec::new();
+    for_each_document(text, |document| documents.push(document));
+    documents
+}
+
+/// As [`documents`], without holding all of them in memory.
+pub(crate) fn for_each_document(text: &str, mut take: impl FnMut(Result<Value, Error>)) {
+    // YAML parsers reject some JSON: escaped surrogate pairs, and several objects without `---` between them.
+    let json = || serde_json::Deserializer::from_str(text).into_iter::<Yaml>();
+    if json().all(|document| document.is_ok()) {
+        return json().flatten().map(to_json).for_each(take);
+    }
     for document in serde_yaml::Deserializer::from_str(text) {
         // Unlike a JSON value, a YAML value rejects duplicate keys. Otherwise a forgotten `---` would silently replace
         // one object with the next.
         match Yaml::deserialize(document) {
-            Ok(value) => documents.push(to_json(value)),
-            Err(error) => {
-                documents.push(Err(Error::Syntax(error.to_string(), hint(&error, text))));
-                break;
-            }
+            Ok(value) => take(to_json(value)),
+            Err(error) => return take(Err(Error::Syntax(error.to_string(), hint(&error, text)))),
         }
     }
-    documents
 }
 
 /// The likely cause of a syntax error, where the parser's message does not name it.
