@@ -23,6 +23,7 @@ bench: bench-packages ## Over an hour of benchmarks: mail beside Postfix and Dov
 	$(BENCH) $(PYTHON) tests/bench/mail_log.py
 	$(BENCH) $(PYTHON) tests/bench/trace.py
 	$(BENCH) $(PYTHON) tests/bench/console.py
+	$(BENCH) $(PYTHON) tests/bench/large.py
 	$(BENCH) $(PYTHON) tests/bench/webmail.py
 	$(BENCH) $(PYTHON) tests/bench/calendars.py
 	$(BENCH) $(PYTHON) tests/bench/budget.py

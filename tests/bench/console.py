@@ -20,7 +20,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -128,25 +128,36 @@ def desk(mailbox_count: int, ticket_count: int) -> Iterator[Console]:
         yield console
 
 
+@contextmanager
+def page_reader(session: Session) -> Iterator[Callable[[str], Response]]:
+    """Yields a function that requests a path. It keeps one connection: a TLS handshake would flatter the ratios."""
+    cookies = "; ".join(f"{name}={value}" for name, value in session.cookies.items())
+    server = urlsplit(session.url)
+    connection = http.client.HTTPSConnection(server.hostname, server.port, timeout=120, context=no_verification())
+
+    def read(path: str) -> Response:
+        connection.request("GET", path, headers={"Cookie": cookies})
+        response = connection.getresponse()
+        return Response(response.status, path, response.headers, response.read())
+
+    with closing(connection):
+        yield read
+
+
 def page_times(session: Session, mailbox_count: int, ticket_count: int) -> dict[str, float]:
-    """The median time of each page in milliseconds, on one connection: a TLS handshake would flatter the ratios."""
+    """The median time of each page in milliseconds."""
     last = f"/desk/?text=on&state=all&q=yesterday+{ticket_count}"
     eventually(lambda: f"#{ticket_count} " in session.get(last).visible, SETUP_TIMEOUT)
-    cookies = "; ".join(f"{name}={value}" for name, value in session.cookies.items())
-    server, times = urlsplit(session.url), {}
-    connection = http.client.HTTPSConnection(server.hostname, server.port, timeout=120, context=no_verification())
-    with closing(connection):
+    times = {}
+    with page_reader(session) as read:
         for page in PAGES:
             path, samples = page.format(middle=(ticket_count + 1) // 2, last=mailbox_count // 50 + 1), []
             for _ in range(REQUESTS):
                 begun = time.perf_counter()
-                connection.request("GET", path, headers={"Cookie": cookies})
-                response = connection.getresponse()
-                body = response.read()
+                response = read(path)
                 samples.append((time.perf_counter() - begun) * 1000)
                 if response.status != 200:
-                    text = Response(response.status, path, response.headers, body).visible
-                    raise RuntimeError(f"{path} returned {response.status}: {text}")
+                    raise RuntimeError(f"{path} returned {response.status}: {response.visible}")
             times[page] = statistics.median(samples)
     return times
 
