@@ -8,7 +8,10 @@ use std::{
     borrow::Cow,
     ops::Range,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use fjall::{AbstractTree as _, Database, Keyspace, PersistMode, Readable, UserKey, UserValue};
@@ -55,6 +58,8 @@ struct Disk {
     /// the end of a flush or a compaction makes all earlier sequence numbers visible, including that of a batch which
     /// is still being inserted.
     latest: RwLock<(fjall::Snapshot, u64)>,
+    /// The sequence number up to which old versions have been released.
+    released: AtomicU64,
     cache: Arc<IndexCache>,
     ranges: RangeStamps,
     faults: Arc<Faults>,
@@ -112,6 +117,7 @@ impl Index {
             checkpoint,
             committing,
             latest,
+            released: AtomicU64::new(0),
             cache,
             ranges: RangeStamps::default(),
             faults,
@@ -235,6 +241,9 @@ impl Disk {
             }
         }
         self.write_back.committed();
+        if self.released.load(Relaxed) < self.watermark() {
+            self.release_old_versions();
+        }
         Ok(())
     }
 
@@ -253,12 +262,18 @@ impl Disk {
         Ok(())
     }
 
+    /// No snapshot reads below this sequence number. fjall advances it whenever 10,000 snapshots have been closed.
+    fn watermark(&self) -> u64 {
+        self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
+    }
+
     /// Frees the memtables that have been written out, unless a snapshot still reads them.
     ///
     /// fjall does the same only when it rotates, flushes or compacts (`Keyspace::inner_rotate_memtable`). A flush is
     /// too early to free its own memtable, which would therefore stay in memory until the next one is full.
     fn release_old_versions(&self) {
-        let watermark = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+        let watermark = self.watermark();
+        self.released.fetch_max(watermark, Relaxed);
         let released =
             self.keyspace.tree.get_version_history_lock().maintenance(self.keyspace.path(), watermark);
         if let Err(error) = released {
@@ -426,6 +441,15 @@ mod tests {
 
     #[test]
     fn a_checkpoint_frees_a_flushed_memtable_once_no_snapshot_reads_it() {
+        frees_a_flushed_memtable(|index| index.checkpoint().unwrap());
+    }
+
+    #[test]
+    fn a_commit_frees_a_flushed_memtable_once_no_snapshot_reads_it() {
+        frees_a_flushed_memtable(|index| index.commit(Batch(vec![(vec![2], None)])).unwrap());
+    }
+
+    fn frees_a_flushed_memtable(step: impl Fn(&Index)) {
         const BYTES: usize = 1 << 20;
         let dir = tempfile::tempdir().unwrap();
         let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
@@ -443,7 +467,7 @@ mod tests {
             (0..3).for_each(|byte| put(vec![byte]));
             // fjall advances its watermark whenever this many snapshots have been closed.
             (0..10_000).for_each(|_| drop(index.snapshot()));
-            index.checkpoint().unwrap();
+            step(&index);
             keyspace.tree.get_version_history_lock().memtable_size_sum()
         };
         put(vec![7; BYTES]);
