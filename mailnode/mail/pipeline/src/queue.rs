@@ -520,8 +520,18 @@ impl Queue for DeliveryQueue {
         limit: usize,
     ) -> Result<Vec<QueueEntry>, Unavailable> {
         let class = if lane == Lane::Local { QueueClass::Local } else { QueueClass::Remote };
-        let ids =
-            self.groups.store.due_in_turns(partition.0, class, lane == Lane::Retries, now, window, limit);
+        let (store, retries) = (self.groups.store.clone(), lane == Lane::Retries);
+        let is_long = store.has_long_queue(partition.0);
+        let select =
+            move |window: &mut _| store.due_in_turns(partition.0, class, retries, now, window, limit);
+        let ids;
+        if is_long {
+            let mut copy = window.clone();
+            let selected = tokio::task::spawn_blocking(move || (select(&mut copy), copy));
+            (ids, *window) = selected.await.map_err(unavailable)?;
+        } else {
+            ids = select(window);
+        }
         if ids.is_empty() { Ok(Vec::new()) } else { self.envelopes(partition, ids).await }
     }
 
@@ -535,11 +545,15 @@ impl Queue for DeliveryQueue {
     ) -> Result<Vec<QueueEntry>, Unavailable> {
         let class = if lane == Lane::Local { QueueClass::Local } else { QueueClass::Remote };
         let (store, retries) = (self.groups.store.clone(), lane == Lane::Retries);
-        let ids = store.due_after(partition.0, class, retries, after, |id| !skip.contains(id), limit);
-        if ids.is_empty() {
+        let select = move |store: &quorumail_store::Store, skip: &HashSet<QueueId>| {
+            store.due_after(partition.0, class, retries, after, |id| !skip.contains(id), limit)
+        };
+        if !store.has_long_queue(partition.0) && select(&store, skip).is_empty() {
             return Ok(Vec::new());
         }
-        let read = tokio::task::spawn_blocking(move || store.queue_entries(partition.0, &ids));
+        let skip = skip.clone();
+        let read =
+            tokio::task::spawn_blocking(move || store.queue_entries(partition.0, &select(&store, &skip)));
         read.await.map_err(unavailable)?.map_err(unavailable)
     }
 

@@ -34,10 +34,9 @@ use crate::{
     commands::apply,
     database::{
         index::{Batch, Index},
-        records::{self, Queued},
         txn::{SnapshotView, Txn, View},
     },
-    delivery::queue::{QueueFacts, QueueIndex},
+    delivery::queue::QueueIndex,
     derived::digests::{Fresh, NoDigests},
     directory::accounts,
     keys,
@@ -110,7 +109,7 @@ pub(crate) struct Group {
 }
 
 pub(crate) struct Inner {
-    pub(crate) index: Index,
+    pub(crate) index: Arc<Index>,
     pub(crate) bodies: Arc<dyn Bodies>,
     pub(crate) digests: OnceLock<Arc<dyn Digests>>,
     pub(crate) repair: OnceLock<Arc<dyn Repair>>,
@@ -170,7 +169,7 @@ impl Store {
 
     fn start(index: Index, bodies: Arc<dyn Bodies>) -> Result<Self, StoreError> {
         let inner = Opaque::new(Inner {
-            index,
+            index: Arc::new(index),
             bodies,
             digests: OnceLock::new(),
             repair: OnceLock::new(),
@@ -250,18 +249,23 @@ impl Store {
         txn.mark();
         txn.put(vec![keys::POSITION], position.to_vec());
         let (writes, effects) = txn.into_batch();
-        if effects.queue.is_empty() {
+        let has_queue_failed = if effects.queue.is_empty() {
             // Readers of the queue need not wait, however long the index lets writers wait for its disk.
             self.0.index.commit(writes)?;
+            false
         } else {
             let mut queue = group.queue.write();
             self.0.index.commit(writes)?;
             queue.apply(&effects.queue);
-        }
+            queue.has_failed()
+        };
         self.committed();
         self.track_live(&group, effects.bodies);
         if !effects.directory.is_empty() {
             self.0.directory.apply(effects.directory);
+        }
+        if has_queue_failed {
+            self.rebuild_queue_index(&group)?;
         }
         drop(space);
         for (mailbox, messages) in effects.dropped_early {
@@ -472,8 +476,8 @@ impl Store {
         let key = keys::in_space(keys::ROOT, &keys::root_group(number));
         self.put(key, &space.to_be_bytes())?;
         let live_count = Mutex::new(LiveCount::Complete);
-        let group =
-            Arc::new(Group { number, space: Mutex::new(space), queue: RwLock::default(), live_count });
+        let queue = RwLock::new(self.empty_queue_index());
+        let group = Arc::new(Group { number, space: Mutex::new(space), queue, live_count });
         groups.insert(number, Arc::clone(&group));
         Ok(group)
     }
@@ -485,11 +489,11 @@ impl Store {
         let space = group.space.lock();
         let mut batch = Batch::default();
         batch.remove(keys::in_space(keys::ROOT, &keys::root_group(number)));
-        {
+        let old_queue = {
             let mut queue = group.queue.write();
             self.0.index.commit(batch)?;
-            *queue = QueueIndex::default();
-        }
+            std::mem::replace(&mut *queue, self.empty_queue_index())
+        };
         if number == 0 {
             self.0.directory.replace(Vec::new());
         }
@@ -502,6 +506,7 @@ impl Store {
         }
         let space = *space;
         self.announce(vec![Change::Group { group: number }]);
+        self.discard_queue_index(old_queue)?;
         self.clear_space(space)
     }
 
@@ -577,7 +582,8 @@ impl Store {
         }
         for (number, space) in spaces {
             let live_count = Mutex::new(LiveCount::Missing);
-            let group = Group { number, space: Mutex::new(space), queue: RwLock::default(), live_count };
+            let queue = RwLock::new(self.empty_queue_index());
+            let group = Group { number, space: Mutex::new(space), queue, live_count };
             self.0.groups.write().insert(number, Arc::new(group));
             self.load_memory(number)?;
         }
@@ -606,9 +612,7 @@ impl Store {
         if group == 0 {
             self.0.directory.replace(accounts::everything(&view)?);
         }
-        let queue = queue_index(&view)?;
-        *self.group(group)?.queue.write() = queue;
-        Ok(())
+        self.rebuild_queue_index(&*self.group(group)?)
     }
 }
 
@@ -617,16 +621,6 @@ fn failed(group: u32, error: &StoreError) -> Reply {
         tracing::error!(group, %error, "a query could not be answered");
     }
     Reply::failed(error)
-}
-
-pub(crate) fn queue_index<V: View>(view: &V) -> Result<QueueIndex, StoreError> {
-    let mut index = QueueIndex::default();
-    view.scan(&[keys::QUEUE], &[keys::QUEUE], &mut |_, value| {
-        let Queued { entry, .. } = records::decode(value)?;
-        index.add(entry.id, &QueueFacts::new(&entry));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(index)
 }
 
 fn space_number(value: &[u8]) -> Result<u32, StoreError> {

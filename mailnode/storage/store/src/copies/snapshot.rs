@@ -35,7 +35,7 @@ use crate::{
     derived::{self, DerivedExport, DerivedImport},
     directory::accounts,
     keys,
-    store::{Change, queue_index},
+    store::Change,
 };
 
 /// Format of chunks; the first byte of each.
@@ -143,18 +143,18 @@ impl Store {
         let group = self.group(number)?;
         let mut space = group.space.lock();
         let staged = SnapshotView { snapshot: inner.index.snapshot(), space: fresh };
-        let queue = queue_index(&staged)?;
+        let queue = self.queue_index(&staged)?;
         let directory = if number == 0 { accounts::everything(&staged)? } else { Vec::new() };
         let mut batch = Batch::default();
         let root = keys::in_space(keys::ROOT, &keys::root_group(number));
         batch.put(root, &fresh.to_be_bytes()[..]);
         let key = keys::in_space(fresh, &[keys::POSITION]);
         batch.put(key, position);
-        {
+        let old_queue = {
             let mut index = group.queue.write();
             inner.index.commit(batch)?;
-            *index = queue;
-        }
+            std::mem::replace(&mut *index, queue)
+        };
         if number == 0 {
             inner.directory.replace(directory);
         }
@@ -170,6 +170,7 @@ impl Store {
             self.count_group(&group)?;
         }
         self.announce(vec![Change::Group { group: number }]);
+        self.discard_queue_index(old_queue)?;
         self.clear_space(old)
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod list_choices;
 pub(crate) mod list_digests;
 pub(crate) mod lists;
 pub(crate) mod outcomes;
+pub(crate) mod paged_set;
 pub(crate) mod post_controls;
 pub(crate) mod queue;
 pub(crate) mod queue_origin;

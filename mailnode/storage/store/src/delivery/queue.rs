@@ -1,10 +1,10 @@
-//! The queue of a partition: its entries, and the index in memory that orders them.
+//! The queue of a partition: its entries, and the index that orders them.
 //!
-//! The order lives in memory only: entries come and go at the front all the time, and an ordered range of an LSM tree
-//! from which the front is always removed is slow to read. It is built from the entries at start, takes keys of 24 and
-//! 32 bytes for an entry whose recipients are of one class, and does not take part in what replicas compare.
+//! The order is no range of keys: entries come and go at the front all the time, and a range of an LSM tree from which
+//! the front is always removed is slow to read. It is a set of [pages](super::paged_set), of which a bounded number
+//! stays in memory. It is built from the entries at start, and does not take part in what replicas compare.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
 use crate::{
     Address, Applied, BodyId, QueueClass, QueueEntry, QueueFlow, QueueId, QueueRecipient, QueueWindow,
@@ -14,10 +14,14 @@ use crate::{
         records::{self, Queued},
         txn::{Txn, View},
     },
-    delivery::{due_order::DueOrder, queue_parameters},
+    delivery::{
+        due_order::DueOrder,
+        paged_set::{PageSpace, PagedSet},
+        queue_parameters,
+    },
     error::Stop,
     keys,
-    store::Change,
+    store::{Change, Group},
 };
 
 /// All classes, in the order of their counters.
@@ -34,6 +38,8 @@ const DUE_ORDERS: usize = 3;
 const OVER_QUOTA: usize = CLASSES.len();
 /// The number of counters.
 const COUNTERS: usize = CLASSES.len() + 1;
+/// The pages of one group's orders that stay in memory: at most 1 MiB, for about 10,000 copies of a post.
+const MAX_MEMORY_PAGES: usize = 256;
 
 /// The properties of an entry that the index needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,56 +100,24 @@ pub(crate) struct QueueChange {
     after: Option<QueueFacts>,
 }
 
-/// Entries ordered by a time, and then by id. Packed, because a queue may hold a million of them: the time with its
-/// sign bit flipped, then the id, both big endian.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Order(BTreeSet<[u8; 24]>);
-
-impl Order {
-    fn key(at: Timestamp, id: QueueId) -> [u8; 24] {
-        let mut key = [0; 24];
-        key[..8].copy_from_slice(&(at.0 ^ i64::MIN).to_be_bytes());
-        key[8..].copy_from_slice(&id.0.to_be_bytes());
-        key
-    }
-
-    fn insert(&mut self, at: Timestamp, id: QueueId) {
-        self.0.insert(Self::key(at, id));
-    }
-
-    fn remove(&mut self, at: Timestamp, id: QueueId) {
-        self.0.remove(&Self::key(at, id));
-    }
-
-    /// Ascending.
-    fn iter(&self) -> impl Iterator<Item = (Timestamp, QueueId)> + '_ {
-        self.0.iter().map(Self::parse)
-    }
-
-    fn parse(key: &[u8; 24]) -> (Timestamp, QueueId) {
-        let (at, id) = key.split_first_chunk::<8>().expect("a key has 24 bytes");
-        let id = id.try_into().expect("a key has 24 bytes");
-        (Timestamp(i64::from_be_bytes(*at) ^ i64::MIN), QueueId(u128::from_be_bytes(id)))
-    }
-}
-
 /// The order of a group's queue.
-#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct QueueIndex {
+    pages: Arc<PageSpace>,
     due: [DueOrder; DUE_ORDERS],
-    arrived: [Order; COUNTERS],
+    /// For each counter, the arrival and the id of each entry.
+    arrived: [PagedSet<(Timestamp, [u8; 16])>; COUNTERS],
     recipients: [u64; COUNTERS],
 }
 
 impl QueueIndex {
-    pub(crate) fn add(&mut self, id: QueueId, facts: &QueueFacts) {
+    fn add(&mut self, id: QueueId, facts: &QueueFacts) {
         for (order, due) in self.due.iter_mut().zip(facts.due) {
             if let Some((flow, at)) = due {
                 order.insert(flow, at, id);
             }
         }
         for (counter, count) in facts.recipients.iter().enumerate().filter(|(_, count)| **count > 0) {
-            self.arrived[counter].insert(facts.arrived, id);
+            self.arrived[counter].insert((facts.arrived, id.0.to_be_bytes()));
             self.recipients[counter] += u64::from(*count);
         }
     }
@@ -155,7 +129,7 @@ impl QueueIndex {
             }
         }
         for (counter, count) in facts.recipients.iter().enumerate().filter(|(_, count)| **count > 0) {
-            self.arrived[counter].remove(facts.arrived, id);
+            self.arrived[counter].remove((facts.arrived, id.0.to_be_bytes()));
             let left = self.recipients[counter].checked_sub(u64::from(*count));
             self.recipients[counter] = left.expect("the queue index counts every recipient once");
         }
@@ -169,6 +143,28 @@ impl QueueIndex {
             if let Some(after) = &change.after {
                 self.add(change.id, after);
             }
+            self.limit_memory();
+        }
+    }
+
+    /// Whether the order may lack entries, and needs [`Store::rebuild_queue_index`].
+    pub(crate) fn has_failed(&self) -> bool {
+        self.pages.has_failed()
+    }
+
+    fn changed_pages(&self) -> usize {
+        let due = self.due.iter().map(DueOrder::changed_pages);
+        due.chain(self.arrived.iter().map(PagedSet::changed_pages)).sum()
+    }
+
+    fn limit_memory(&mut self) {
+        if self.changed_pages() <= MAX_MEMORY_PAGES {
+            return;
+        }
+        let due = self.due.iter_mut().try_for_each(DueOrder::write_out);
+        if let Err(error) = due.and_then(|()| self.arrived.iter_mut().try_for_each(PagedSet::write_out)) {
+            // The order is still complete, and the index refuses the next command as well.
+            tracing::debug!(%error, "the order of a queue stays in memory");
         }
     }
 
@@ -217,11 +213,11 @@ impl QueueIndex {
         let first = |counter: usize| self.arrived[counter].iter().take(limit);
         // An entry may have recipients of several counters.
         let all: BTreeSet<_> = (0..COUNTERS).filter(is_wanted).flat_map(first).collect();
-        all.into_iter().take(limit).map(|(_, id)| id).collect()
+        all.into_iter().take(limit).map(|(_, id)| QueueId(u128::from_be_bytes(id))).collect()
     }
 
     fn count(&self, counter: usize) -> (u64, Option<Timestamp>) {
-        (self.recipients[counter], self.arrived[counter].iter().next().map(|(at, _)| at))
+        (self.recipients[counter], self.arrived[counter].first().map(|(at, _)| at))
     }
 
     /// Class, recipients, arrival of the oldest. Without those of [`QueueIndex::over_quota`].
@@ -240,8 +236,49 @@ impl QueueIndex {
 }
 
 impl Store {
+    pub(crate) fn empty_queue_index(&self) -> QueueIndex {
+        let pages = PageSpace::new(Arc::clone(&self.0.index), self.new_space());
+        let due = std::array::from_fn(|_| DueOrder::new(&pages));
+        let arrived = std::array::from_fn(|_| PagedSet::new(&pages));
+        QueueIndex { pages, due, arrived, recipients: [0; COUNTERS] }
+    }
+
+    /// The order of the entries in `view`. It is written out only at the end: the entries come in no useful order, so
+    /// each would otherwise rewrite a page.
+    pub(crate) fn queue_index(&self, view: &impl View) -> Result<QueueIndex, StoreError> {
+        let mut index = self.empty_queue_index();
+        view.scan(&[keys::QUEUE], &[keys::QUEUE], &mut |_, value| {
+            let Queued { entry, .. } = records::decode(value)?;
+            index.add(entry.id, &QueueFacts::new(&entry));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        index.limit_memory();
+        Ok(index)
+    }
+
+    /// No command of the group may be applied meanwhile.
+    pub(crate) fn rebuild_queue_index(&self, group: &Group) -> Result<(), StoreError> {
+        let Some(view) = self.view(group.number)? else { return Ok(()) };
+        let index = self.queue_index(&view)?;
+        let old = std::mem::replace(&mut *group.queue.write(), index);
+        self.discard_queue_index(old)
+    }
+
+    /// Removes the stored pages of an order that was replaced.
+    pub(crate) fn discard_queue_index(&self, index: QueueIndex) -> Result<(), StoreError> {
+        if index.pages.is_used() { self.clear_space(index.pages.space) } else { Ok(()) }
+    }
+
+    /// Whether a part of the order of a group's queue is on disk, so that a selection of its entries may block.
+    pub fn has_long_queue(&self, group: u32) -> bool {
+        self.known_group(group).is_some_and(|group| {
+            let queue = group.queue.read();
+            queue.due.iter().any(DueOrder::has_stored_pages)
+        })
+    }
+
     /// Entries of this node's replica with a recipient of `class` that is due at `now`, earliest first, at most `limit`
-    /// of those that `is_wanted`. Reads only memory.
+    /// of those that `is_wanted`. Reads only memory, unless the group [has a long queue](Store::has_long_queue).
     pub fn due_in_class(
         &self,
         group: u32,
@@ -290,7 +327,8 @@ impl Store {
     }
 
     /// Admits at most `limit` entries that are due at `now` to the delivery worker's window, and returns them. Senders
-    /// and domains take turns. `retries` matters only for remote recipients. Reads only memory.
+    /// and domains take turns. `retries` matters only for remote recipients. Reads only memory, unless the group
+    /// [has a long queue](Store::has_long_queue).
     pub fn due_in_turns(
         &self,
         group: u32,
@@ -395,4 +433,78 @@ pub(crate) fn update(
     txn.effects.queue.push(QueueChange { id, before, after });
     txn.effects.changes.push(Change::Queue { group });
     Ok(Applied::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{HashMap, HashSet};
+
+    use super::*;
+    use crate::{Command, CommandId, LogCommand, MemoryIndex, Op, body_store::bodies::NoBodies};
+
+    const GROUP: u32 = 1;
+    /// More than [`MAX_MEMORY_PAGES`] hold.
+    const ENTRIES: u32 = 20_000;
+
+    /// Each of 50 domains gets every 50th copy, and a later copy is due earlier.
+    fn copy(number: u32) -> QueueEntry {
+        let recipient = QueueRecipient {
+            address: format!("member@{}.example", number % 50).parse().unwrap(),
+            class: QueueClass::Remote,
+            attempts: 1,
+            next_attempt: Timestamp(-i64::from(number)),
+            last_error: String::new(),
+        };
+        QueueEntry {
+            id: QueueId(number.into()),
+            reverse_path: None,
+            recipients: vec![recipient],
+            arrived: Timestamp(number.into()),
+            size: 0,
+            eight_bit: false,
+            parameters: Default::default(),
+        }
+    }
+
+    fn enqueue(store: &Store, number: u32) {
+        let (op, index) = (Op::Enqueue(copy(number)), u64::from(number) + 1);
+        let command = Command { id: CommandId(index.into()), at: Timestamp(0), op, body: "text".into() };
+        let record = quorumail_journal::Position { segment: 1, offset: index, len: 1 };
+        let command = LogCommand { index, command: command.encode(), record, offset: 0 };
+        store.apply(GROUP, vec![command], b"position").unwrap();
+    }
+
+    fn turns(store: &Store) -> Vec<QueueId> {
+        let mut window = QueueWindow::new(HashSet::new(), HashMap::new(), HashMap::new(), 2000, 10);
+        store.due_in_turns(GROUP, QueueClass::Remote, true, Timestamp(0), &mut window, 100)
+    }
+
+    #[test]
+    fn a_long_queue_keeps_its_order_in_bounded_memory() {
+        let index = MemoryIndex::default();
+        let store = Store::open_on(&index, Arc::new(NoBodies)).unwrap();
+        let pages = |store: &Store| store.group(GROUP).unwrap().queue.read().changed_pages();
+        let newest = |count: u32| (0..count).rev().take(100).map(|id| QueueId(id.into())).collect::<Vec<_>>();
+
+        for number in 0..ENTRIES {
+            enqueue(&store, number);
+            assert!(pages(&store) <= MAX_MEMORY_PAGES);
+        }
+        assert!(store.has_long_queue(GROUP));
+        assert_eq!(turns(&store), newest(ENTRIES));
+
+        store.checkpoint().unwrap();
+        drop(store);
+        let store = Store::open_on(&index, Arc::new(NoBodies)).unwrap();
+        assert_eq!((pages(&store), turns(&store)), (0, newest(ENTRIES)), "after a restart");
+        assert_eq!(store.spaces().unwrap().len(), 2, "the pages of the earlier process are gone");
+
+        let space = store.group(GROUP).unwrap().queue.read().pages.space;
+        store.clear_space(space).unwrap();
+        enqueue(&store, ENTRIES);
+        assert_eq!(turns(&store), newest(ENTRIES + 1), "lost pages are rebuilt");
+
+        store.remove(GROUP).unwrap();
+        assert!(store.spaces().unwrap().is_empty());
+    }
 }

@@ -9,7 +9,11 @@ use crate::{
     QueueClass, QueueEntry, QueueId, Reply, Selection, StoreError, Timestamp, Uid, Usage,
     body_store::{body_table, repair::Reads},
     database::txn::{SnapshotView, View},
-    delivery::{greylist, lists, queue::QueueIndex, queue_parameters, reports, sending},
+    delivery::{
+        greylist, lists,
+        queue::{CLASSES, QueueIndex},
+        queue_parameters, reports, sending,
+    },
     derived::digests::{Answering, Fresh},
     keys,
     mailboxes::{
@@ -155,7 +159,7 @@ pub(crate) fn nothing(query: &Query) -> Reply {
         Query::QueueDue { .. } | Query::QueueList { .. } => Reply::Queue(Vec::new()),
         Query::MarkedDeleted { .. } => Reply::Usage(vec![Usage::default()]),
         Query::QueueEntry(_) => Reply::QueueEntry(None),
-        Query::QueueCounts => Reply::QueueCounts(QueueIndex::default().counts()),
+        Query::QueueCounts => Reply::QueueCounts(CLASSES.map(|class| (class, 0, None)).into()),
         Query::QueueFrom { .. } => Reply::Queue(Vec::new()),
         Query::Greylist { .. } => Reply::Greylist(Vec::new()),
         Query::Reports { .. } => Reply::Reports(Vec::new()),
