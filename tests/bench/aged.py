@@ -12,6 +12,10 @@ day      The working day of workday.py. Dovecot has no full-text index, so its s
 restart  Rounds of new mail and `kill -9` of a node. The time runs from the start of its process until it is ready.
 return   A node misses mail in every partition, and then more than the retained log, so that it needs snapshots.
 
+Before the cases, a copy of one node's index is compacted, and its bytes are shown by kind of key (the store's
+key_tags.rs). The share of mail that is indexed ahead depends on the messages per mailbox, so
+`--messages 30000 --users 20 --cases` gives about the same table as 3,000,000 messages do.
+
 One cgroup limits the three nodes and `quorumail dev` together, with their page cache; the CLI's other commands are
 outside it. Postfix and Dovecot get the same mail and the same limit, for the day only, unless the disk is too small.
 The cgroup and emptying the cache need root. Without a cgroup the run goes on, and its figures are marked as unlimited.
@@ -79,6 +83,9 @@ PEER_BYTES_PER_MESSAGE = 5 << 10
 RESERVE_BYTES = 16 << 30
 # Newly filled nodes that stay quiet for so many seconds have finished their background work.
 QUIET_SECONDS, QUIET_TIMEOUT = 20, 3600
+# The kinds of keys that get a row of their own.
+SHOWN_KINDS = 10
+GOAL_INDEX_KIB = 0.9
 # For ten times the mail, as multiples of the smaller cluster's figure.
 GOALS = {
     "day: cores": 1.3, "day: p99 of all actions, ms": 1.3, "day: memory, MiB": 1.3,
@@ -88,6 +95,20 @@ GOALS = {
 
 def show_all(figures: Figures) -> Figures:
     return {title: show(f"  {title}", value) for title, value in figures.items()}
+
+
+def show_index(index: Path, messages: int) -> None:
+    """The bytes that one node's index takes for a message."""
+    with tempfile.TemporaryDirectory(prefix="index-", dir=index.parent) as copy:
+        usage = load("index", shutil.copytree(index, Path(copy) / "index"))
+    kinds = sorted(usage["kinds"].items(), key=lambda kind: -kind[1][1])
+    print(f"  {'for a message on one node, before compression':50}{'keys':>10}{'bytes':>10}")
+    for name, group in [*((kind[0], [kind]) for kind in kinds[:SHOWN_KINDS]), ("others", kinds[SHOWN_KINDS:]),
+                        ("all", kinds)]:
+        keys, size = (sum(counts[column] for _, counts in group) / messages for column in (0, 1))
+        print(f"    {name:48}{keys:10.2f}{size:10,.0f}")
+    show("  its tables for a message, without the memtable, KiB", allocated(index, "keyspaces") / messages / 1024)
+    show("  all of it after a full compaction, KiB", usage["table_bytes"] / messages / 1024, GOAL_INDEX_KIB)
 
 
 def new_mail(dev: Dev, users: list[str]) -> None:
@@ -226,6 +247,7 @@ class Run:
         figures, day = {}, None
         with self.filled("quorumail", self.fill_cluster) as directory:
             show("  the indexes of all nodes, MiB", allocated(directory, "data/node-*/data/index") / MIB)
+            show_index(directory / "data/node-0/data/index", self.messages + SAMPLE_MESSAGES)
             for name in sorted(set(self.options.cases), key=CASES.index):
                 # Cached pages count against the cgroup that first read them.
                 drop_cache()
@@ -294,7 +316,7 @@ def main() -> None:
     with memory_limit(options.memory_mib) as limit:
         options.memory_mib = options.memory_mib if limit.group else 0
     conditions = f"{options.memory_mib:,} MiB of memory" if options.memory_mib else "UNLIMITED memory"
-    conditions += "" if drop_cache() else ", page cache NOT EMPTIED"
+    conditions += "" if not options.cases or drop_cache() else ", page cache NOT EMPTIED"
     print(f"{options.users:,} mailboxes, {conditions}, TLS curve {CURVE}", flush=True)
     with tempfile.TemporaryDirectory(prefix="aged-") as temporary:
         root = (options.keep or Path(temporary)).resolve()

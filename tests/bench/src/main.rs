@@ -29,6 +29,11 @@ enum Load {
     Folder(folder::FolderLoad),
     /// Fills a folder and times the commands that span it.
     Commands(commands::CommandsLoad),
+    /// No load: compacts the index of a stopped Quorumail node, and counts its bytes by kind of key.
+    Index {
+        /// The directory `index` in the node's data directory.
+        directory: std::path::PathBuf,
+    },
 }
 
 #[tokio::main]
@@ -38,6 +43,11 @@ async fn main() -> anyhow::Result<()> {
         Load::Imap(load) => serde_json::to_value(imap::run(load).await?)?,
         Load::Commands(load) => serde_json::to_value(commands::run(load).await?)?,
         Load::Folder(load) => serde_json::to_value(folder::run(load).await?)?,
+        Load::Index { directory } => {
+            anyhow::ensure!(directory.join("keyspaces").is_dir(), "{} is not an index", directory.display());
+            let usage = quorumail_store::measure_index(&directory)?;
+            serde_json::json!({ "kinds": usage.kinds, "table_bytes": usage.table_bytes })
+        }
     };
     println!("{figures}");
     Ok(())

@@ -43,6 +43,14 @@ macro_rules! tags {
             }
         }
 
+        /// The name of a tag's constant.
+        pub(crate) fn name_of(tag: u8) -> Option<&'static str> {
+            match tag {
+                $($name => Some(stringify!($name)),)*
+                _ => None,
+            }
+        }
+
         /// `None` if the values under this tag name no body.
         pub(crate) fn body_holder(tag: u8) -> Option<BodyHolder> {
             match tag {

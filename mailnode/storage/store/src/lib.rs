@@ -60,6 +60,8 @@ pub use database::counts::IndexOperations;
 #[cfg(feature = "simulation")]
 pub use database::memory::MemoryIndex;
 pub use database::recovery::DEFAULT_INDEX_CACHE;
+#[doc(hidden)]
+pub use database::usage::{IndexUsage, measure_index};
 pub use delivery::list_choices::DeliveryChoices;
 pub use delivery::list_digests::DigestPost;
 pub use delivery::outcomes::{OutcomePage, OutcomeQuery};

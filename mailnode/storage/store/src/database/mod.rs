@@ -12,4 +12,5 @@ pub(crate) mod range_stamps;
 pub(crate) mod records;
 pub(crate) mod recovery;
 pub(crate) mod txn;
+pub(crate) mod usage;
 pub(crate) mod write_back;
