@@ -67,6 +67,7 @@ impl IndexOpener<'_> {
         let (index, cache_bytes, purged) = (self.index.clone(), self.cache_bytes, recovered.purged_indexes());
         fs::create_dir_all(&index).with_context(|| format!("failed to create {}", index.display()))?;
         let bodies = Arc::new(JournalBodies::new(self.journal.clone(), command_index));
+        let level = self.settings.level;
         let open = move || -> Result<Store, StoreError> {
             let store = Store::open_with_cache(&index, bodies, cache_bytes)?;
             for (group, purged) in purged {
@@ -76,6 +77,7 @@ impl IndexOpener<'_> {
                     return Err(StoreError::Damaged("the index lost state that was safe on this disk"));
                 }
             }
+            store.reach_level(level);
             Ok(store)
         };
         spawn_blocking(open).await.context("failed to open the index")

@@ -37,5 +37,7 @@ pub const OUTCOMES_LEVEL: u32 = PLACEMENT_LEVEL;
 pub const REMOVALS_LEVEL: u32 = PLACEMENT_LEVEL;
 /// The format level from which a message joins the thread of any reference that its mailbox remembers.
 pub const REFERENCES_LEVEL: u32 = PLACEMENT_LEVEL;
+/// From this level on, the tables of a node's index may be compressed.
+pub const COMPRESSED_INDEX_LEVEL: u32 = PLACEMENT_LEVEL;
 /// The levels that this version reads and writes.
 pub const KNOWN_LEVELS: RangeInclusive<u32> = 1..=PLACEMENT_LEVEL;

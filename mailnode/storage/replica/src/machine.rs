@@ -107,7 +107,9 @@ impl StateMachine for Machine {
         (self.note_level)(level).map_err(|error| MachineError {
             group: 0,
             reason: format!("failed to record that format level {level} is in use: {error}"),
-        })
+        })?;
+        self.store.reach_level(level);
+        Ok(())
     }
 
     fn body(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, MachineError> {

@@ -9,7 +9,7 @@ use std::{
     ops::Range,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -25,6 +25,7 @@ use crate::{
         counts::Counts,
         faults::Faults,
         index_cache::{self, Column, IndexCache},
+        keyspaces,
         range_stamps::RangeStamps,
         recovery,
         write_back::WriteBack,
@@ -46,7 +47,10 @@ enum Form {
 
 struct Disk {
     database: Database,
-    keyspace: Keyspace,
+    /// The keyspace that was in use at the start.
+    opened: Keyspace,
+    /// Replaces it after [`Index::compress`]. Set while `latest` is locked, so that readers get a matching pair.
+    compressed: OnceLock<Keyspace>,
     dir: PathBuf,
     /// Number of the last checkpoint.
     checkpoint: Mutex<u64>,
@@ -112,7 +116,8 @@ impl Index {
         let dir = dir.to_owned();
         Ok(Self(Form::Disk(Disk {
             database,
-            keyspace,
+            opened: keyspace,
+            compressed: OnceLock::new(),
             dir,
             checkpoint,
             committing,
@@ -161,7 +166,7 @@ impl Index {
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, StoreError> {
         match &self.0 {
             Form::Disk(disk) => {
-                disk.faults.read(disk.cache.record(key, disk.cache.written(), || disk.keyspace.get(key)))
+                disk.faults.read(disk.cache.record(key, disk.cache.written(), || disk.keyspace().get(key)))
             }
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Ok(memory.get(key)),
@@ -172,7 +177,8 @@ impl Index {
         match &self.0 {
             Form::Disk(disk) => {
                 disk.cache.counts.read();
-                Iter(IterForm::Disk(disk.latest().0.range(&disk.keyspace, range), Arc::clone(&disk.faults)))
+                let (keyspace, (snapshot, _)) = disk.latest();
+                Iter(IterForm::Disk(snapshot.range(keyspace, range), Arc::clone(&disk.faults)))
             }
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Iter(IterForm::Memory(memory.snapshot().range(range))),
@@ -181,12 +187,11 @@ impl Index {
 
     pub(crate) fn snapshot(&self) -> Snapshot<'_> {
         match &self.0 {
-            Form::Disk(disk) => Snapshot(SnapshotForm::Disk(
-                Cow::Borrowed(&disk.keyspace),
-                disk.latest(),
-                Arc::clone(&disk.cache),
-                Arc::clone(&disk.faults),
-            )),
+            Form::Disk(disk) => {
+                let (keyspace, latest) = disk.latest();
+                let (cache, faults) = (Arc::clone(&disk.cache), Arc::clone(&disk.faults));
+                Snapshot(SnapshotForm::Disk(Cow::Borrowed(keyspace), latest, cache, faults))
+            }
             #[cfg(feature = "simulation")]
             Form::Memory(memory) => Snapshot(SnapshotForm::Memory(memory.snapshot())),
         }
@@ -208,22 +213,28 @@ impl Index {
             Form::Memory(memory) => memory.persist(),
         }
     }
+
+    /// Moves a small index into a [compressed keyspace](keyspaces), durably. May be repeated.
+    pub(crate) fn compress(&self) -> Result<(), StoreError> {
+        match &self.0 {
+            Form::Disk(disk) => disk.faults.written(disk.compress()),
+            #[cfg(feature = "simulation")]
+            Form::Memory(_) => Ok(()),
+        }
+    }
 }
 
 impl Disk {
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         self.cache.counts.wrote(batch.0.len());
-        let mut writes = self.database.batch();
-        let mut stamps = Vec::new();
-        for (key, value) in &batch.0 {
-            stamps.extend(self.cache.stamp_of(key));
-            match value {
-                Some(value) => writes.insert(&self.keyspace, key.as_slice(), value.clone()),
-                None => writes.remove(&self.keyspace, key.as_slice()),
-            }
-        }
+        let stamps: Vec<_> = batch.0.iter().filter_map(|(key, _)| self.cache.stamp_of(key)).collect();
+        let keyspace = self.keyspace();
+        let mut writes = self.writes(keyspace, &batch);
         let number = {
             let _turn = self.committing.lock();
+            if keyspace.id() != self.keyspace().id() {
+                writes = self.writes(self.keyspace(), &batch);
+            }
             self.ranges.stamp(self.cache.written() + 1, batch.0.iter().map(|(key, _)| key.as_slice()));
             let number = self.cache.write(&stamps, || writes.commit())?;
             let latest = self.database.snapshot();
@@ -247,14 +258,49 @@ impl Disk {
         Ok(())
     }
 
-    fn latest(&self) -> (fjall::Snapshot, u64) {
-        self.latest.read().clone()
+    fn writes(&self, keyspace: &Keyspace, batch: &Batch) -> fjall::OwnedWriteBatch {
+        let mut writes = self.database.batch();
+        for (key, value) in &batch.0 {
+            match value {
+                Some(value) => writes.insert(keyspace, key.as_slice(), value.clone()),
+                None => writes.remove(keyspace, key.as_slice()),
+            }
+        }
+        writes
+    }
+
+    fn keyspace(&self) -> &Keyspace {
+        self.compressed.get().unwrap_or(&self.opened)
+    }
+
+    fn latest(&self) -> (&Keyspace, (fjall::Snapshot, u64)) {
+        let latest = self.latest.read();
+        (self.keyspace(), latest.clone())
+    }
+
+    fn compress(&self) -> Result<(), StoreError> {
+        let mut checkpoint = self.checkpoint.lock();
+        let turn = self.committing.lock();
+        if let Some(copy) = keyspaces::copy_if_small(&self.database, self.keyspace(), *checkpoint)? {
+            let mut latest = self.latest.write();
+            self.compressed.get_or_init(|| copy);
+            latest.0 = self.database.snapshot();
+        }
+        drop(turn);
+        if keyspaces::is_compressed(self.keyspace()) && keyspaces::has_plain(&self.database) {
+            self.write_checkpoint(&mut checkpoint)?;
+            keyspaces::delete_plain(&self.database)?;
+        }
+        Ok(())
     }
 
     fn checkpoint(&self) -> Result<(), StoreError> {
-        let mut number = self.checkpoint.lock();
+        self.write_checkpoint(&mut self.checkpoint.lock())
+    }
+
+    fn write_checkpoint(&self, number: &mut u64) -> Result<(), StoreError> {
         let next = *number + 1;
-        self.keyspace.insert(recovery::checkpoint_key(), next.to_be_bytes())?;
+        self.keyspace().insert(recovery::checkpoint_key(), next.to_be_bytes())?;
         self.database.persist(PersistMode::SyncAll)?;
         recovery::write_checkpoint(&self.dir, next)?;
         *number = next;
@@ -274,8 +320,8 @@ impl Disk {
     fn release_old_versions(&self) {
         let watermark = self.watermark();
         self.released.fetch_max(watermark, Relaxed);
-        let released =
-            self.keyspace.tree.get_version_history_lock().maintenance(self.keyspace.path(), watermark);
+        let keyspace = self.keyspace();
+        let released = keyspace.tree.get_version_history_lock().maintenance(keyspace.path(), watermark);
         if let Err(error) = released {
             tracing::warn!(%error, "failed to release old versions of the index; will retry");
         }
@@ -454,7 +500,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let index = Index::open(dir.path(), recovery::DEFAULT_INDEX_CACHE).unwrap();
         let keyspace = match &index.0 {
-            Form::Disk(disk) => &disk.keyspace,
+            Form::Disk(disk) => disk.keyspace(),
             #[cfg(feature = "simulation")]
             Form::Memory(_) => unreachable!("the index is on disk"),
         };

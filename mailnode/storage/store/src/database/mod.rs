@@ -6,6 +6,7 @@ pub(crate) mod counts;
 pub(crate) mod faults;
 pub(crate) mod index;
 pub(crate) mod index_cache;
+mod keyspaces;
 #[cfg(feature = "simulation")]
 pub(crate) mod memory;
 pub(crate) mod range_stamps;

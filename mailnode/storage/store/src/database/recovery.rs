@@ -13,15 +13,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, config::PartitioningPolicy};
+use fjall::{CompressionType, Database, Keyspace};
 use quorumail_journal::{Disk as _, FsDisk};
 
-use crate::{StoreError, keys};
+use crate::{StoreError, database::keyspaces, keys};
 
 /// Bytes of memory for blocks of the index that were read, unless the caller chooses another size.
 pub const DEFAULT_INDEX_CACHE: u64 = 32 * 1024 * 1024;
-/// Size at which the index in memory is written out. Several may be in memory while the disk is slow.
-const MEMTABLE_BYTES: u64 = 16 * 1024 * 1024;
 /// Bound of the index's own journal, which is cut as memtables are written out.
 const INDEX_JOURNAL_BYTES: u64 = 128 * 1024 * 1024;
 /// Threads that write out and compact the index. fjall's first one only writes out, and puts any request to compact back
@@ -150,9 +148,11 @@ fn try_open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
         let database = Database::builder(dir)
             .cache_size(cache_bytes)
             .max_journaling_size(INDEX_JOURNAL_BYTES)
+            // Releases before 0.6.0 cannot read a compressed journal.
+            .journal_compression(CompressionType::None)
             .worker_threads(INDEX_WORKERS)
             .open()?;
-        let keyspace = database.keyspace("state", options)?;
+        let keyspace = keyspaces::open(&database)?;
         let checkpoint = match keyspace.get(checkpoint_key())? {
             Some(value) => u64::from_be_bytes(
                 (*value)
@@ -166,21 +166,6 @@ fn try_open(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
     // fjall asserts on what it reads where debug assertions are on.
     catch_unwind(AssertUnwindSafe(open))
         .unwrap_or(Err(StoreError::Damaged("the index's journal cannot be read")))
-}
-
-/// How tables of the index are written.
-///
-/// fjall writes a table's filter as one block, which takes megabytes for tables of small keys. The cache has four
-/// shards per processor, and never keeps a block that is larger than a shard, so each lookup would read the filter from
-/// disk and verify its checksum. Therefore all tables except the newest, whose filters are always in memory, partition
-/// their filter and their block index into blocks of 4 KiB. An existing index keeps the options that it was created
-/// with.
-fn options() -> KeyspaceCreateOptions {
-    let compacted = || PartitioningPolicy::new([false, true]);
-    KeyspaceCreateOptions::default()
-        .max_memtable_size(MEMTABLE_BYTES)
-        .filter_block_partitioning_policy(compacted())
-        .index_block_partitioning_policy(compacted())
 }
 
 /// The journal that was written to last. Older ones were synced when it was begun.
