@@ -36,20 +36,21 @@ pub async fn run(groups: Arc<Groups>, config: Arc<Config>, stop: CancellationTok
     let Some(welcome) = &config.welcome else { return };
     let letter = Letter { host: &config.hostname, origin: &config.web_origin(), text: &welcome.text };
     let rounds = async {
-        let (mut feed, mut failed) = (MailboxFeed::new(groups.directory()), HashSet::new());
+        let (mut feed, mut postponed) = (MailboxFeed::new(groups.directory()), HashSet::new());
         loop {
             coarse_sleep(CHECK_INTERVAL).await;
             if groups.consensus.level() < MAILBOX_DATA_LEVEL {
                 continue;
             }
             let mut changed = feed.advance(groups.led_partitions());
-            changed.extend(failed.drain());
+            changed.extend(postponed.drain());
             for record in changed.into_iter().filter_map(|id| feed.mailbox(id)) {
-                if is_welcome_due(&groups, &record)
-                    && let Err(error) = send(&groups, &record, &letter).await
-                {
+                let Some(due) = welcome_time(&groups, &record) else { continue };
+                if groups::now() < due {
+                    postponed.insert(record.id);
+                } else if let Err(error) = send(&groups, &record, &letter).await {
                     tracing::warn!(mailbox = %record.address, %error, "failed to send a welcome message; will retry");
-                    failed.insert(record.id);
+                    postponed.insert(record.id);
                 }
             }
         }
@@ -57,15 +58,15 @@ pub async fn run(groups: Arc<Groups>, config: Arc<Config>, stop: CancellationTok
     stop.run_until_cancelled(rounds).await;
 }
 
-/// Whether the mailbox is new and has a recent login.
-fn is_welcome_due(groups: &Groups, record: &MailboxRecord) -> bool {
-    record.revision != PROBE_REVISION
-        && groups.directory().logins(record.id).is_some_and(|logins| is_due(logins, groups::now()))
+/// When to send the message, if the mailbox is new and has a recent login.
+fn welcome_time(groups: &Groups, record: &MailboxRecord) -> Option<Timestamp> {
+    let logins = groups.directory().logins(record.id).filter(|_| record.revision != PROBE_REVISION)?;
+    Some(logins.last.filter(|_| is_due(logins, groups::now()))?.plus_millis(SETTLE_MILLIS))
 }
 
 fn is_due(logins: LoginHistory, now: Timestamp) -> bool {
     now < logins.since.plus_millis(NEW_MILLIS)
-        && logins.last.is_some_and(|last| (SETTLE_MILLIS..RECENT_MILLIS).contains(&(now.0 - last.0)))
+        && logins.last.is_some_and(|last| now < last.plus_millis(RECENT_MILLIS))
 }
 
 async fn send(groups: &Arc<Groups>, record: &MailboxRecord, letter: &Letter<'_>) -> Result<(), Error> {
@@ -115,10 +116,9 @@ mod tests {
             since: Timestamp(0),
             last: last.map(Timestamp),
         };
-        assert!(is_due(logins(Some(5)), Timestamp(5 + SETTLE_MILLIS)));
-        assert!(!is_due(logins(Some(5)), Timestamp(6)));
-        assert!(!is_due(logins(None), Timestamp(5 + SETTLE_MILLIS)));
+        assert!(is_due(logins(Some(5)), Timestamp(6)));
+        assert!(!is_due(logins(None), Timestamp(6)));
         assert!(!is_due(logins(Some(5)), Timestamp(5 + RECENT_MILLIS)));
-        assert!(!is_due(logins(Some(NEW_MILLIS - SETTLE_MILLIS)), Timestamp(NEW_MILLIS)));
+        assert!(!is_due(logins(Some(NEW_MILLIS)), Timestamp(NEW_MILLIS)));
     }
 }
