@@ -4,6 +4,7 @@ nodes that are cut from each other."""
 import contextlib
 import errno
 import re
+import string
 import threading
 from collections.abc import Callable
 
@@ -108,10 +109,10 @@ def keywords(prefix: str) -> str:
     return " ".join(f"{prefix}-{number}-".ljust(KEYWORD_BYTES, "x") for number in range(KEYWORDS))
 
 
-def fill(imap: Imap, folder: str, doublings: int) -> None:
-    """Creates and selects a folder whose messages have keywords that start with its name."""
+def fill(imap: Imap, folder: str, prefix: str, doublings: int) -> None:
+    """Creates and selects a folder whose messages have keywords that start with `prefix`."""
     imap.command(f"CREATE {folder}")
-    imap.command(f"APPEND {folder} ({keywords(folder)})", literal=b"Subject: filler\r\n\r\n")
+    imap.command(f"APPEND {folder} ({keywords(prefix)})", literal=b"Subject: filler\r\n\r\n")
     imap.command(f"SELECT {folder}")
     for _ in range(doublings):
         imap.command(f"COPY 1:* {folder}")
@@ -138,15 +139,17 @@ def index_bit(stage: Stage, node: Node) -> End:
     account, folder = stage.choose.choice(cluster.names), f"Damaged{len(cluster.history.records)}"
     address = cluster.address(stage.others(node)[0].number, "imaps")
     imap = Imap(address, clients.domain(account), "a password", WHOLE_WITHIN)
-    fill(imap, folder, 5)
+    # The tables are compressed, which leaves the first occurrence of random letters in each block as it is.
+    marker = "".join(stage.choose.choices(string.ascii_uppercase, k=10))
+    fill(imap, folder, marker, 5)
     # Only tables are read from the disk, and the index writes one when enough has changed.
-    fill(imap, "Filler", DOUBLINGS)
+    fill(imap, "Filler", "Filler", DOUBLINGS)
     rewrites = iter(range(MAX_REWRITES))
 
     def is_flipped() -> bool:
         if (number := next(rewrites, None)) is not None:
             imap.command(f"STORE 1:* FLAGS.SILENT ({keywords(str(number % 2))})")
-        return flip_bits(node, f"{folder}-0-".encode())
+        return flip_bits(node, marker.encode())
 
     mail.wait_for(is_flipped, WHOLE_WITHIN, what="a table of the index with the folder")
     imap.command("CLOSE")
