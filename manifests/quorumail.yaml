@@ -2082,7 +2082,7 @@ kind: CustomResourceDefinition
 metadata:
   annotations:
     helm.sh/resource-policy: keep
-    quorumail.io/definition-hash: 7236a549de3deacd
+    quorumail.io/definition-hash: e335b55c8beeebed
   name: mailclusters.quorumail.io
 spec:
   group: quorumail.io
@@ -4292,12 +4292,15 @@ spec:
                     maxItems: 5
                     type: array
                   logo:
-                    description: A PNG, JPEG, WebP or SVG file of at most 45 KiB,
-                      in base64 or as a `data:` URL. It is shown 30 pixels high.
-                    maxLength: 65536
+                    description: |-
+                      A PNG, JPEG, WebP or SVG file of at most 45 KiB, in base64 or as a `data:` URL. It is shown 30 pixels high,
+                      on white.
+                    maxLength: 400000
                     nullable: true
                     type: string
                     x-kubernetes-validations:
+                    - message: logo must be a file of at most 45 KiB; scale it down
+                      rule: size(self) <= 65536
                     - message: logo must be a PNG, JPEG, WebP or SVG file in base64,
                         as `base64 < logo.png` prints it, not a path or a link
                       rule: self.matches('^(data:image/[a-z+]+;base64,)?(iVBORw0KGgo|/9j/|UklGR|PHN2Z|PD94b|PCE|77u/|Cj[wx]|DQo8)[A-Za-z0-9+/[:space:]]*=?[[:space:]]*=?[[:space:]]*$')

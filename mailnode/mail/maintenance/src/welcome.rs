@@ -107,6 +107,8 @@ impl Letter<'_> {
 
 #[cfg(test)]
 mod tests {
+    use quorumail_store::MailboxId;
+
     use super::*;
 
     #[test]

@@ -2,9 +2,7 @@
 
 use quorumail_message::Address;
 
-use super::table;
-
-pub(super) const SEPARATORS: [char; 3] = [',', ';', '\t'];
+use super::table::{self, Row, SEPARATORS};
 
 /// What was meant as one address.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,7 +51,21 @@ pub(super) fn is_single(text: &str) -> bool {
 /// Every part of the text is an item, or the name of one. Only the other columns of a table are left out.
 pub(super) fn items(text: &str) -> Vec<Item> {
     let text = text.trim_start_matches('\u{feff}');
-    table::items(text).unwrap_or_else(|| text.split(['\r', '\n']).flat_map(of_line).collect())
+    table::rows(text).map_or_else(|| of_lines(text), |rows| rows.into_iter().flat_map(of_row).collect())
+}
+
+fn of_lines(text: &str) -> Vec<Item> {
+    text.split(['\r', '\n']).flat_map(of_line).collect()
+}
+
+fn of_row(row: Row) -> Vec<Item> {
+    match row {
+        Row::Member { addresses, name } => {
+            let named = |item: Item| if item.name.is_empty() { Item::new(&item.text, &name) } else { item };
+            of_lines(&addresses).into_iter().map(named).collect()
+        }
+        Row::WithoutAddress(text) => vec![Item::new(&text, "")],
+    }
 }
 
 /// Splits at separators outside of quotes (RFC 4180 2, RFC 5322 3.2.4).
@@ -72,7 +84,7 @@ fn is_name(text: &str) -> bool {
     !text.contains('@') && !text.split_whitespace().any(|word| word.trim_end_matches('.').contains('.'))
 }
 
-pub(super) fn of_line(line: &str) -> Vec<Item> {
+fn of_line(line: &str) -> Vec<Item> {
     // Outlook separates with semicolons, and does not quote the comma of `Bloggs, Jo <jo@example.org>`.
     if line.matches('<').count() > 1
         && let people @ [_, _, ..] = &cells(line, &[';'])[..]

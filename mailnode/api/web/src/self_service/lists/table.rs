@@ -1,7 +1,6 @@
 //! Finds the addresses and the names in a spreadsheet or in an exported address book.
 
-use super::pasted::{Item, SEPARATORS, of_line};
-
+pub(super) const SEPARATORS: [char; 3] = [',', ';', '\t'];
 /// Rows that may stand above the headings, such as a title.
 const MAX_LEADING_ROWS: usize = 5;
 /// How the heading of a column that may hold addresses begins, unless it contains `email`.
@@ -27,10 +26,18 @@ const FAMILY_NAME: [&str; 12] = [
 /// Beside a given name, these are the family name.
 const NAME: [&str; 8] = ["name", "displayname", "fullname", "anzeigename", "naam", "nom", "氏名", "名前"];
 
+/// A row that is not empty.
+pub(super) enum Row {
+    /// `addresses` is a cell with at least one `@`.
+    Member { addresses: String, name: String },
+    /// The whole row.
+    WithoutAddress(String),
+}
+
 /// `None` unless a row above the first address has the heading of a column of addresses.
-pub(super) fn items(text: &str) -> Option<Vec<Item>> {
+pub(super) fn rows(text: &str) -> Option<Vec<Row>> {
     let tables = SEPARATORS.into_iter().filter_map(|separator| Table::read(text, separator));
-    Some(tables.max_by_key(|table| table.headings.len())?.items())
+    Some(tables.max_by_key(|table| table.headings.len())?.members())
 }
 
 struct Table {
@@ -72,27 +79,23 @@ impl Table {
         Some(Self { separator, headings, rows, address })
     }
 
-    fn items(&self) -> Vec<Item> {
+    fn members(&self) -> Vec<Row> {
         let column =
             |names: &[&str]| self.headings.iter().position(|heading| names.contains(&heading.as_str()));
         let name_columns = match (column(&GIVEN_NAME), column(&FAMILY_NAME), column(&NAME)) {
             (Some(given), family, name) => [Some(given), column(&PARTICLE), family.or(name)],
             (None, family, name) => [None, None, name.or(family)],
         };
-        let mut items = Vec::new();
+        let mut members = Vec::new();
         for row in &self.rows {
             let parts = name_columns.iter().filter_map(|at| row.get((*at)?));
             let name = Vec::from_iter(parts.flat_map(|part| part.split_whitespace())).join(" ");
             match row.get(self.address).filter(|cell| cell.contains('@')) {
-                Some(cell) => items.extend(
-                    cell.lines()
-                        .flat_map(of_line)
-                        .map(|item| if item.name.is_empty() { Item::new(&item.text, &name) } else { item }),
-                ),
+                Some(cell) => members.push(Row::Member { addresses: cell.clone(), name }),
                 None if row.iter().all(String::is_empty) => {}
-                None => items.push(Item::new(&row.join(&self.separator.to_string()), "")),
+                None => members.push(Row::WithoutAddress(row.join(&self.separator.to_string()))),
             }
         }
-        items
+        members
     }
 }
