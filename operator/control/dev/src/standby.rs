@@ -62,6 +62,9 @@ impl Takeover {
             }
             return Ok(stored);
         }
+        if resources.has_invalid_cluster {
+            return Err(DevError::Usage(resources.problems.join("\n")));
+        }
         let Some((cluster, source)) = cluster.zip(source) else {
             // An earlier start may have failed before it created the cluster.
             state::remove(&dir.join(FILE))?;
