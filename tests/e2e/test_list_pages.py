@@ -49,7 +49,7 @@ def post(dev, author, to, subject, html=None):
 
 def held(session, address, subject):
     """The id of the held post with this subject."""
-    return re.search(rf'/held/([^"]+)"><bdi>{subject}<', session.get(page(address)).text)[1]
+    return re.search(rf'/held/([^"]+)"><bdi dir="ltr">{subject}<', session.get(page(address)).text)[1]
 
 
 @pytest.fixture(scope="module")

@@ -66,6 +66,8 @@ def test_outside_members_that_an_owner_adds_get_no_mail_either(offline):
         mail.submit(node["submission"], ALICE, PASSWORD, mail.message(ALICE, team, "Plans"))
     # No outgoing rule applies to mail from outside.
     mail.send(node["smtp"], mail.message("far@far.example", team, "Offer"))
+    held = alice.get(f"/account/lists/{team}").field("all")
+    assert alice.post(f"/account/lists/{team}", {"decide": "approve", "all": held}).status == 200
     mail.wait_for(lambda: "127.0.0.1" in office.run("queue", "list", "-o", "json").stdout, what="the relay's failure")
     with pytest.raises(BlockingIOError):
         name_server.recv(512)

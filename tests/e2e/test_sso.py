@@ -441,10 +441,10 @@ def configured(issuer, directory, /, **sso):
     return Dev(directory, {"all.yaml": documents([mail_cluster(issuer, 1, **sso), issuer.secret()])}, nodes=1)
 
 
-def test_an_issuer_without_tls_is_refused_like_any_invalid_resource(issuer, tmp_path):
-    with configured(issuer, tmp_path, issuer="http://id.example.invalid") as dev:
-        eventually(lambda: "must be an https:// URL" in logs(dev))
-        assert "id.example.invalid" not in (tmp_path / "data" / "node-0" / "mailnode.yaml").read_text()
+def test_an_issuer_without_tls_is_refused_like_any_invalid_mailcluster(issuer, tmp_path):
+    with pytest.raises(AssertionError, match=r"(?s)\(exit 2\).*must be an https:// URL"):
+        configured(issuer, tmp_path, issuer="http://id.example.invalid").__enter__()
+    assert not (tmp_path / "data" / "node-0" / "mailnode.yaml").exists()
 
 
 def test_a_missing_client_secret_is_explained(issuer, tmp_path):

@@ -451,8 +451,10 @@ def test_settings_are_stored_on_the_server(dev, page):
     page.fill("Theme", "Dark")
     page.press("Group messages into conversations")
     try:
-        languages = page.script("return navigator.languages.join()")
-        stored = {"theme": "dark", "conversations": False, "browserLanguages": languages}
+        stored = {"theme": "dark", "conversations": False} | page.script(
+            "return {browserLanguages: navigator.languages.join(),"
+            " browserTimeZone: Intl.DateTimeFormat().resolvedOptions().timeZone}"
+        )
         eventually(lambda: client.call("Settings/get")["settings"] == stored)
         page.script("localStorage.clear()")
         page.open("/mail/")
