@@ -21,6 +21,7 @@ import pytest
 
 import mail
 import repository
+from console import deliberate
 from dev import BIN, Dev, libfaketime, people
 
 PASSWORD = "a password"
@@ -668,6 +669,8 @@ def test_what_a_list_took_before_it_was_deleted_goes_out_or_waits_for_the_list(t
                                          "quota": {"messages": 1}})
     brief = mailing_list("brief", ["bob@example.org", "erin@example.org"], posting="Anyone")
     slow = mailing_list("slow", ["bob@example.org", owner("carol")], posting="Moderated")
+    # Otherwise two lists are a mass removal, and the bounces to them would be deferred.
+    brief, slow = (json.dumps(deliberate(json.loads(each))) for each in (brief, slow))
     other = mailing_list("other", ["bob@example.org"])
     resources = {"people.yaml": people(["alice", "bob", "carol"]), "small.yaml": small, "lists.yaml": lists(brief, slow, other)}
     with Dev(tmp_path, resources, nodes=3) as dev:
