@@ -10,7 +10,7 @@ use std::{fmt, time::Duration};
 use jiff::{SignedDuration, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 
 /// The name that every mailnode proves to have, and that clients verify.
@@ -61,9 +61,14 @@ pub enum Role {
     Operator,
 }
 
+/// Not rcgen's default, which is P-384 in newer versions: that signature takes longer than the rest of a handshake.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
 /// Makes the authority of a cluster.
 pub fn new_authority(cluster: &str, now: Timestamp) -> Result<CertifiedPem, PkiError> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let cert = authority_params(cluster, now)?.self_signed(&key)?;
     Ok(CertifiedPem { cert: cert.pem(), key: key.serialize_pem() })
 }
@@ -119,7 +124,7 @@ fn sign(
     params.extended_key_usages = usages.to_vec();
     params.use_authority_key_identifier_extension = true;
     let issuer = Issuer::from_ca_cert_pem(&authority.cert, KeyPair::from_pem(&authority.key)?)?;
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let cert = params.signed_by(&key, &issuer)?;
     Ok(CertifiedPem { cert: cert.pem(), key: key.serialize_pem() })
 }
@@ -130,7 +135,7 @@ pub fn self_signed(names: &[String], now: Timestamp) -> Result<CertifiedPem, Pki
     let mut params = params(names, subject, now, PUBLIC_LIFE)?;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let cert = params.self_signed(&key)?;
     Ok(CertifiedPem { cert: cert.pem(), key: key.serialize_pem() })
 }
@@ -215,6 +220,15 @@ mod tests {
 
     fn now() -> Timestamp {
         Timestamp::now()
+    }
+
+    #[test]
+    fn all_keys_are_on_p256() {
+        let authority = new_authority("mail", now()).unwrap();
+        let node = issue(&authority, Role::Node, now()).unwrap();
+        for pem in [self_signed(&["mail.example.org".to_owned()], now()).unwrap(), node, authority] {
+            assert_eq!(KeyPair::from_pem(&pem.key).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
+        }
     }
 
     fn chain(pem: &CertifiedPem) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
