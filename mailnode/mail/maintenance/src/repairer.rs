@@ -183,7 +183,9 @@ impl Repair for Repairer {
     }
 
     fn recover(&self, lost: LostBody) -> Answer {
-        let answer = self.ask(lost)?.recv_timeout(WAIT);
+        let answer = self.ask(lost)?;
+        // A query may run on one of the runtime's threads, which must hand over the worker that `ask` has just woken.
+        let answer = tokio::task::block_in_place(|| answer.recv_timeout(WAIT));
         self.state.lock().waiting -= 1;
         answer.unwrap_or_else(|_| {
             Err(RepairFailure::Unavailable("the other replicas have not responded yet; try again".to_owned()))

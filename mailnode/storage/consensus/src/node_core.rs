@@ -29,6 +29,7 @@ use crate::health::problems::Problems;
 use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::metrics::Counters;
 use crate::replica::group::Group;
+use crate::short_work::ShortWork;
 use crate::snapshots::snapshot_senders::SnapshotSenders;
 use crate::transport::link::Links;
 use crate::witness::memory::Memory;
@@ -54,6 +55,7 @@ pub(crate) struct Core {
     pub(crate) memory: Memory,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
+    pub(crate) short_work: ShortWork,
     pub(crate) availability: Availability,
     /// When the node started; the periodic heartbeats of all groups count from it.
     pub(crate) started: Instant,
@@ -102,6 +104,7 @@ impl Core {
             memory: Memory::default(),
             stop,
             tasks: TaskTracker::new(),
+            short_work: ShortWork::new(),
             availability: Availability::new(),
             leads: watch::Sender::new(Vec::new()),
             growth_requested: Notify::new(),

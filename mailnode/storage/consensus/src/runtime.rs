@@ -6,7 +6,6 @@
 
 use std::cell::Cell;
 use std::future::Future;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures::FutureExt;
@@ -14,8 +13,9 @@ use openraft::impls::TokioRuntime;
 use openraft::rt::deterministic_rng::DeterministicRng;
 use openraft::{AsyncRuntime, OptionalSend};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
+
+use crate::strand::{Strand, Task, TaskError};
 
 thread_local! {
     /// The state of the seeded generator; `None` uses the operating system's randomness.
@@ -43,7 +43,7 @@ pub(crate) fn wall_clock() -> i64 {
     i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// A different number forevery call. With a seed it is a Weyl sequence with the golden ratio, which the receiving
+/// A different number for every call. With a seed it is a Weyl sequence with the golden ratio, which the receiving
 /// generator mixes.
 pub(crate) fn random_number() -> u64 {
     match SEED.get() {
@@ -71,43 +71,15 @@ where
     }
 }
 
-/// Runs work that is usually short on the calling thread, which saves two thread wake-ups.
-///
-/// At most half of the runtime's threads run such work at a time, and none if there is only one. So heartbeats, pulses
-/// and clients are still served if all of it blocks on the disk.
-pub(crate) struct ShortWork(Semaphore);
-
-impl ShortWork {
-    /// For the runtime that this is called on.
-    pub(crate) fn new() -> ShortWork {
-        ShortWork(Semaphore::new(Handle::current().metrics().num_workers() / 2))
-    }
-
-    /// Runs `work` inline if it `is_short` and a permit is free, and otherwise as [`offload`] does.
-    ///
-    /// # Errors
-    /// When it panicked or the runtime is being shut down.
-    pub(crate) async fn run<T, F>(&self, is_short: bool, work: F) -> Result<T, String>
-    where
-        F: FnOnce() -> T + Send + 'static,
-        T: Send + 'static,
-    {
-        if is_short && let Ok(_room) = self.0.try_acquire() {
-            return catch_unwind(AssertUnwindSafe(work)).map_err(|_| "the task panicked".to_owned());
-        }
-        offload(work).await.map_err(|error| error.to_string())
-    }
-}
-
 type Seeded = DeterministicRng<TokioRuntime>;
 
-/// The engine's runtime: tokio, except for the random numbers.
+/// The engine's runtime: tokio, except for the random numbers, and for tasks, which run on the current strand.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
 impl AsyncRuntime for Runtime {
-    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = TaskError;
+    type JoinHandle<T: OptionalSend + 'static> = Task<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
@@ -123,7 +95,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        Strand::current().spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -149,7 +121,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        TokioRuntime::is_panic(join_error)
+        *join_error == TaskError::Panicked
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
@@ -174,27 +146,5 @@ impl AsyncRuntime for Runtime {
         T: Send + 'static,
     {
         offload(work).await.map_err(std::io::Error::other)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::pin::pin;
-    use std::thread;
-
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn short_work_runs_in_place_while_long_work_is_offloaded() {
-        let short_work = ShortWork::new();
-        let (finish, finished) = std::sync::mpsc::channel::<()>();
-        let mut long = pin!(short_work.run(false, move || finished.recv()));
-        assert!(long.as_mut().now_or_never().is_none());
-
-        let ran_on = short_work.run(true, || thread::current().id()).await;
-
-        assert_eq!(ran_on, Ok(thread::current().id()));
-        finish.send(()).unwrap();
-        assert_eq!(long.await, Ok(Ok(())));
     }
 }

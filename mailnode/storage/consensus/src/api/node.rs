@@ -117,7 +117,7 @@ impl Consensus {
     /// Serves a peer stream in a new task, until the peer closes it or this node stops. The caller must have
     /// authenticated the peer as a node of this cluster. A stream that is meant for another node is refused.
     pub fn accept_stream(&self, connection: Box<dyn PeerConnection>) {
-        tokio::spawn(service::serve_stream(Arc::clone(&self.0), connection));
+        self.0.core.links.strand.spawn(service::serve_stream(Arc::clone(&self.0), connection));
     }
 
     /// Proposes a command to a group, wherever its leader is, and returns the state machine's response once a majority

@@ -425,7 +425,7 @@ impl Receiver {
                 let turn =
                     self.heartbeats.clone().acquire_owned().await.map_err(|error| error.to_string())?;
                 let replies = self.replies.clone();
-                tokio::spawn(async move {
+                self.node.core.links.strand.spawn(async move {
                     let _turn = turn;
                     // This fails only if the peer has disconnected, and then it needs no reply.
                     let _ = replies.send(single(&group, session, request).await).await;
@@ -441,7 +441,7 @@ impl Receiver {
                 let turn = self.forwarded.clone().try_acquire_owned();
                 let turn = turn.map_err(|_| "too many forwarded commands are in progress".to_owned())?;
                 let (node, replies) = (self.node.clone(), self.replies.clone());
-                tokio::spawn(async move {
+                self.node.core.links.strand.spawn(async move {
                     let _turn = turn;
                     let outcome = tokio::select! {
                         biased;
@@ -497,7 +497,7 @@ impl Receiver {
                 return Err("too many sessions".into());
             }
             let (requests, input) = mpsc::channel(SESSION_REQUESTS + 1);
-            tokio::spawn(serve_session(group, session, input, self.replies.clone()));
+            self.node.core.links.strand.spawn(serve_session(group, session, input, self.replies.clone()));
             self.sessions.insert(session, requests);
         }
         let requests = &self.sessions[&session];

@@ -19,9 +19,11 @@ use crate::cluster::layout::{self, Layout};
 use crate::cluster::level::{FIRST_LEVEL, LevelError, Levels};
 use crate::health::fatal::Fatal;
 use crate::health::unreadable::Unreadable;
-use crate::machine::{Committed, GroupId, MachineError, SnapshotWriter, StateMachine};
+use crate::machine::{Committed, GroupId, MachineError, StateMachine};
 use crate::metrics::Counters;
-use crate::runtime::{ShortWork, offload};
+use crate::runtime::offload;
+use crate::short_work::ShortWork;
+use crate::snapshots::received_state::ReceivedState;
 use crate::storage::log::{BATCH_BYTES, GroupLog};
 use crate::storage::record::COMMAND_OFFSET;
 use crate::types::{
@@ -33,7 +35,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, Adapter>;
 
 /// Commands applied in one call.
 const MAX_APPLY_ENTRIES: usize = 512;
-/// A batch of at most this many commands may be applied on the calling thread: each usually takes tens of microseconds.
+/// A batch of at most this many commands may be applied as short work: each usually takes tens of microseconds.
 const FEW_ENTRIES: usize = 16;
 /// Version of the position's encoding.
 const POSITION_FORMAT: u8 = 2;
@@ -104,7 +106,7 @@ pub(crate) enum SnapshotData {
     /// The sender opens and streams it.
     OnDemand,
     /// Received in full, not yet installed; with the format level and the layout at its position.
-    Received(Box<dyn SnapshotWriter>, u32, Option<Arc<Layout>>),
+    Received(ReceivedState, u32, Option<Arc<Layout>>),
 }
 
 /// The state machine of one group as the engine sees it.
@@ -118,7 +120,7 @@ pub(crate) struct Adapter {
     stopped: watch::Sender<Option<Stopped>>,
     fatal: Fatal,
     counters: Arc<Counters>,
-    short_work: Arc<ShortWork>,
+    short_work: ShortWork,
     unreadable: Arc<Unreadable>,
 }
 
@@ -131,7 +133,7 @@ impl Adapter {
         levels: Levels,
         fatal: Fatal,
         counters: Arc<Counters>,
-        short_work: Arc<ShortWork>,
+        short_work: ShortWork,
         unreadable: Arc<Unreadable>,
     ) -> Result<Adapter, MachineError> {
         let applied = match machine.position(group)? {

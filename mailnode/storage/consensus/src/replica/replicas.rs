@@ -17,7 +17,7 @@ use crate::replica::group::{Group, Leader};
 use crate::replica::replica_tasks;
 use crate::requests::propose::{Attempt, Proposer};
 use crate::requests::read_quorum::ReadQuorum;
-use crate::runtime::{ShortWork, offload};
+use crate::runtime::offload;
 use crate::storage::contents::Contents;
 use crate::storage::forced_log::fit_to_state;
 use crate::storage::log::GroupLog;
@@ -37,7 +37,6 @@ pub(crate) struct Replicas {
     handshake: Arc<Handshake>,
     proposer: Arc<Proposer>,
     engine: Arc<openraft::Config>,
-    short_work: Arc<ShortWork>,
     /// The groups whose replica was removed from this node, each with its last vote.
     pub(crate) forgotten: Mutex<BTreeMap<GroupId, Option<Vote>>>,
     /// Held while a replica is created or removed.
@@ -56,7 +55,6 @@ impl Replicas {
             handshake,
             proposer,
             engine,
-            short_work: Arc::new(ShortWork::new()),
             forgotten: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
         }
@@ -116,7 +114,7 @@ impl Replicas {
         let (machine, adapter_log) = (self.core.machine.clone(), log.clone());
         let (levels, fatal, counters) =
             (self.core.config.levels, self.core.fatal.clone(), self.core.counters.clone());
-        let (short_work, unreadable) = (self.short_work.clone(), self.core.links.unreadable.clone());
+        let (short_work, unreadable) = (self.core.short_work.clone(), self.core.links.unreadable.clone());
         let opening = offload(move || {
             Adapter::open(id, machine, adapter_log, levels, fatal, counters, short_work, unreadable)
         });
@@ -135,9 +133,8 @@ impl Replicas {
             heartbeat: self.core.config.heartbeat,
             read_quorum: read_quorum.clone(),
         };
-        let raft = Raft::new(self.core.config.node, self.engine.clone(), factory, log.clone(), adapter)
-            .await
-            .map_err(|error| failed(error.to_string()))?;
+        let raft = Raft::new(self.core.config.node, self.engine.clone(), factory, log.clone(), adapter);
+        let raft = self.core.links.strand.scope(raft).await.map_err(|error| failed(error.to_string()))?;
         // While the topology has never changed, the founding placement applies.
         let original = self.core.topology().is_original();
         let preferred = self.core.founding.get(&id).filter(|_| original).map(|placed| placed.voters[0]);

@@ -22,6 +22,7 @@ use quorumail_proto::peer::forward_request::Kind;
 use quorumail_proto::peer::{ForwardRequest, ReadIndexRequest, forward_reply, read_index_reply};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::transfer_time;
 use crate::health::availability::{READ_ONLY, Writes};
@@ -124,7 +125,8 @@ pub(crate) struct Proposer {
 impl Proposer {
     pub(crate) fn new(core: Arc<Core>) -> Proposer {
         let proposal_permits = Semaphore::new(core.config.proposal_bytes.min(Semaphore::MAX_PERMITS));
-        Proposer { core, proposal_permits, query_pool: QueryPool::new(), hints: Mutex::default() }
+        let query_pool = QueryPool::new(core.short_work.clone());
+        Proposer { core, proposal_permits, query_pool, hints: Mutex::default() }
     }
 
     /// Bytes of the commands in progress.
@@ -638,7 +640,11 @@ impl Proposer {
         }
         let guard = ReadGuard::begin(&self.core);
         if let Some(answer) = self.core.machine.slow_query(group.id, &query) {
-            let answer = answer.await;
+            // Off the strand, because it decrypts and decompresses what it fetches.
+            let answer = match AbortOnDropHandle::new(tokio::spawn(answer)).await {
+                Ok(answer) => answer,
+                Err(error) => return Attempt::Failed(format!("query did not finish: {error}")),
+            };
             // The state of a replica that was removed meanwhile looks empty.
             return match group.stop.is_cancelled() {
                 true => Attempt::Failed("the replica is being stopped".into()),

@@ -3,7 +3,7 @@
 //! The engine's own confirmation is not enough: it also counts replies to appends, which it matches to requests by log
 //! index. A late reply thus passes for the reply to a newer, empty append that ends at the same index, and a deposed
 //! leader sees a fresh majority. A heartbeat has a session of its own, so its reply cannot be mistaken. The engine
-//! sends heartbeats forevery read anyway.
+//! sends heartbeats for every read anyway.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};

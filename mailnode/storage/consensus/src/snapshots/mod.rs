@@ -3,6 +3,7 @@
 
 pub(crate) mod offers;
 pub(crate) mod rate_limit;
+pub(crate) mod received_state;
 pub(crate) mod refill;
 pub(crate) mod snapshot_in;
 pub(crate) mod snapshot_out;

@@ -20,6 +20,7 @@ use crate::node_core::Core;
 use crate::replica::adapter::{Snapshot, SnapshotData};
 use crate::replica::group::Group;
 use crate::runtime::offload;
+use crate::snapshots::received_state::ReceivedState;
 use crate::snapshots::refill;
 use crate::snapshots::snapshot_slot::{Part, Slot, discard};
 use crate::transport::wire::{self, FORMAT, SnapshotHead};
@@ -164,7 +165,7 @@ async fn install(
 ) -> Result<GroupReply, Status> {
     let snapshot = Snapshot {
         meta: head.meta.clone(),
-        snapshot: SnapshotData::Received(writer, head.level, head.layout.clone()),
+        snapshot: SnapshotData::Received(ReceivedState::new(writer), head.level, head.layout.clone()),
     };
     let response = match head.vote.is_committed() {
         true => group.raft.install_full_snapshot(head.vote, snapshot).await.map_err(failed)?,

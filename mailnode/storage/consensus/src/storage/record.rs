@@ -1,4 +1,4 @@
-//! The journal records of a group's log: one forevery log entry, vote, truncation, purge mark, commit mark, grant of
+//! The journal records of a group's log: one for every log entry, vote, truncation, purge mark, commit mark, grant of
 //! the right to vote, skip mark and removal of the replica. Before the journal's floor is raised, a base record
 //! summarises all earlier marks. Everything except the entries' content fits into the head that the journal's side
 //! index holds.

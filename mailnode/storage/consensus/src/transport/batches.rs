@@ -4,7 +4,6 @@
 //! and task wake-ups. With many groups most messages are small. So the stream yields once before it returns a batch,
 //! which lets runnable tasks add to it. On an idle node that takes no time.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -90,7 +89,8 @@ impl<T: Weight + Unpin> Stream for Batches<T> {
                 Poll::Pending if self.batch.is_empty() => return Poll::Pending,
                 Poll::Pending if !self.has_yielded => {
                     self.has_yielded = true;
-                    yield_task(context);
+                    // On a strand, the task then follows all others that are ready.
+                    context.waker().wake_by_ref();
                     return Poll::Pending;
                 }
                 Poll::Pending => break,
@@ -108,18 +108,12 @@ impl<T: Weight + Unpin> Stream for Batches<T> {
     }
 }
 
-/// Schedules the task after all other ready tasks of this thread. A task that only woke itself would run next, before
-/// those that other threads have woken.
-fn yield_task(context: &mut Context<'_>) {
-    let later = std::pin::pin!(tokio::task::yield_now());
-    let Poll::Pending = later.poll(context) else { unreachable!("it is ready only when it is polled again") };
-}
-
 #[cfg(test)]
 mod tests {
     use futures::StreamExt;
 
     use super::*;
+    use crate::strand::Strand;
 
     impl Weight for usize {
         fn weight(&self) -> usize {
@@ -139,8 +133,11 @@ mod tests {
         // Queued by a task that runs only once the stream has yielded.
         sender.send(4).await.unwrap();
         let other = sender.clone();
-        let later = tokio::spawn(async move { other.send(5).await });
-        assert_eq!(batches.next().await, Some(vec![4, 5]));
+        let strand = Strand::default();
+        let taking = strand.spawn(async move { (batches.next().await, batches) });
+        let later = strand.spawn(async move { other.send(5).await });
+        let (batch, mut batches) = taking.await.unwrap();
+        assert_eq!(batch, Some(vec![4, 5]));
         later.await.unwrap().unwrap();
         sender.send(6).await.unwrap();
         drop(sender);

@@ -31,6 +31,7 @@ use crate::cluster::topology::Peer;
 use crate::config::{Connector, LaneTransport};
 use crate::machine::NodeId;
 use crate::metrics::Counters;
+use crate::strand::Strand;
 use crate::transport::batches::Batches;
 use crate::transport::peer_stream::{self, Incoming, Sending};
 use crate::transport::wire::MAX_MESSAGE_BYTES;
@@ -128,14 +129,20 @@ pub(crate) struct Lane {
     peer: Peer,
     connector: Arc<dyn Connector>,
     counters: Arc<Counters>,
+    strand: Strand,
     window: Arc<Semaphore>,
     newest: Mutex<Option<Opening>>,
 }
 
 impl Lane {
-    pub(crate) fn new(peer: Peer, connector: Arc<dyn Connector>, counters: Arc<Counters>) -> Lane {
+    pub(crate) fn new(
+        peer: Peer,
+        connector: Arc<dyn Connector>,
+        counters: Arc<Counters>,
+        strand: Strand,
+    ) -> Lane {
         let window = Arc::new(Semaphore::new(WINDOW_BYTES));
-        Lane { peer, connector, counters, window, newest: Mutex::default() }
+        Lane { peer, connector, counters, strand, window, newest: Mutex::default() }
     }
 
     /// Reserves window space for a request of this size. The caller holds it until the request is answered.
@@ -190,7 +197,7 @@ impl Lane {
     /// the stream.
     fn begin_opening(&self) -> Opening {
         let counters = self.counters.clone();
-        let opening = open(self.peer.clone(), self.connector.clone(), counters.clone());
+        let opening = open(self.peer.clone(), self.connector.clone(), counters.clone(), self.strand.clone());
         let opening = tokio::time::timeout(OPEN_TIMEOUT, opening).map(move |opened| {
             let opened =
                 opened.unwrap_or_else(|_| Err(format!("failed to open a stream within {OPEN_TIMEOUT:?}")));
@@ -206,6 +213,7 @@ async fn open(
     peer: Peer,
     connector: Arc<dyn Connector>,
     counters: Arc<Counters>,
+    strand: Strand,
 ) -> Result<Arc<Stream>, String> {
     let transport = connector.connect(&peer).await.map_err(|error| error.to_string())?;
     let is_peer_stream = matches!(transport, LaneTransport::Stream(_));
@@ -236,7 +244,7 @@ async fn open(
     });
     // The task ends with the stream: when the peer or the network ends it, or its last reference is dropped.
     let weak = Arc::downgrade(&stream);
-    tokio::spawn(async move {
+    strand.spawn(async move {
         let end = tokio::select! {
             biased;
             end = sending => end,

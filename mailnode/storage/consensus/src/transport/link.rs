@@ -19,6 +19,7 @@ use crate::health::unreadable::Unreadable;
 use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::metrics::Counters;
 use crate::snapshots::snapshot_senders::SnapshotSenders;
+use crate::strand::Strand;
 use crate::transport::append_pacing::AppendPacer;
 use crate::transport::clearance::Clearance;
 use crate::transport::lane::{Calls, Lane, client, status_text};
@@ -56,12 +57,14 @@ impl Link {
         peer: Peer,
         connector: Arc<dyn Connector>,
         counters: Arc<Counters>,
+        strand: &Strand,
         stop: CancellationToken,
     ) -> Link {
+        let lane = || Lane::new(peer.clone(), connector.clone(), counters.clone(), strand.clone());
         Link {
-            log: Lane::new(peer.clone(), connector.clone(), counters.clone()),
-            heartbeats: Lane::new(peer.clone(), connector.clone(), counters.clone()),
-            commands: Lane::new(peer.clone(), connector.clone(), counters.clone()),
+            log: lane(),
+            heartbeats: lane(),
+            commands: lane(),
             pacer: Arc::default(),
             channel: Mutex::new(None),
             pulse: PeerPulse::default(),
@@ -183,6 +186,8 @@ pub(crate) struct Links {
     pub(crate) counters: Arc<Counters>,
     pub(crate) sending: SnapshotSenders,
     pub(crate) unreadable: Arc<Unreadable>,
+    /// Runs the lanes and the engines of all groups.
+    pub(crate) strand: Strand,
 }
 
 impl Links {
@@ -196,8 +201,16 @@ impl Links {
         stop: CancellationToken,
     ) -> Links {
         let unreadable = Arc::new(Unreadable::new(counters.clone()));
-        let links =
-            Links { links: RwLock::default(), connector, machine, counters, sending, unreadable, stop };
+        let links = Links {
+            links: RwLock::default(),
+            connector,
+            machine,
+            counters,
+            sending,
+            unreadable,
+            strand: Strand::default(),
+            stop,
+        };
         links.set(node, peers);
         links
     }
@@ -215,7 +228,13 @@ impl Links {
         for peer in peers.iter().filter(|peer| peer.id != node) {
             let new = || {
                 let stop = self.stop.child_token();
-                Arc::new(Link::new(peer.clone(), self.connector.clone(), self.counters.clone(), stop))
+                Arc::new(Link::new(
+                    peer.clone(),
+                    self.connector.clone(),
+                    self.counters.clone(),
+                    &self.strand,
+                    stop,
+                ))
             };
             links.entry(peer.id).or_insert_with(new);
         }

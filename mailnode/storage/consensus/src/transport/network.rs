@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{AbortHandle, abortable};
 use futures::{Stream, StreamExt};
 use openraft::RaftNetworkFactory;
 use openraft::base::{BoxFuture, BoxStream};
@@ -155,7 +156,7 @@ struct Answers {
     _pump: AbortOnDrop,
 }
 
-struct AbortOnDrop(tokio::task::JoinHandle<()>);
+struct AbortOnDrop(AbortHandle);
 
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
@@ -292,7 +293,8 @@ impl NetStreamAppend<TypeConfig> for Network {
             let (sent, in_flight) = mpsc::channel(SESSION_REQUESTS);
             let to = (session.id, session.frames());
             let pump = pump(input, to, self.group, link, sent);
-            let pump = tokio::spawn(PURGED.scope(Cell::new(false), pump));
+            let (task, pump) = abortable(PURGED.scope(Cell::new(false), pump));
+            self.links.strand.spawn(task);
             let answers = Answers { in_flight, session, _pump: AbortOnDrop(pump) };
             let answers = futures::stream::unfold(Some(answers), |answers| async move {
                 let mut answers = answers?;

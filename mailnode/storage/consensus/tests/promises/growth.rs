@@ -226,7 +226,7 @@ async fn added_partitions_follow_nodes_that_join_and_leave() {
     replicated(&cluster, 1..=6, 3).await;
 }
 
-/// Grows to a partition forevery node, and loses one node.
+/// Grows to a partition for every node, and loses one node.
 async fn spreads_partitions_and_survives_a_crash(nodes: u32) {
     let _turn = ONE_AT_A_TIME.lock().await;
     // All nodes share the cores of one machine.
