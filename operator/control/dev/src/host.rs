@@ -61,7 +61,7 @@ pub(crate) struct Memory {
     deliberate: Deliberate,
     pub(crate) proofs: Proofs,
     /// The result of the last round that finished.
-    pub(crate) observations: Observations,
+    pub(crate) observations: Arc<Observations>,
     /// The desks in service, which hold the approvals.
     pub(crate) desks: Vec<Desk>,
     /// Kept until an attempt succeeds, so that a failure does not hide a new password from the user.
@@ -218,7 +218,7 @@ impl RoundHost for Files<'_> {
     }
 
     async fn finish(&mut self, report: &RoundReport<'_>, _: &Deferred) -> Result<(), ApplyError> {
-        self.memory.observations = Observations::of(report);
+        self.memory.observations = Arc::new(Observations::of(report));
         self.memory.outcome.problems = problems(report, self.resources);
         self.memory.outcome.problems.append(&mut self.memory.policy_problems);
         self.memory.outcome.problems.extend(secrets::desk_problems(self.resources));

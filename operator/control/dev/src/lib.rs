@@ -500,7 +500,7 @@ impl Service {
     }
 
     /// Answers whether the mailnodes took all that is right.
-    async fn apply_accounts(&mut self, resources: &Manifests) -> bool {
+    async fn apply_accounts(&mut self, resources: &Arc<Manifests>) -> bool {
         self.console.incident_problems = desk::incidents::apply(self.state.path(), resources).await;
         // Without quorum, applying takes long and fails; the desks see the files at once.
         self.console.publish(resources, &self.applier.memory.observations, &self.cluster.admin, false);

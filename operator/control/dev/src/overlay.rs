@@ -145,10 +145,13 @@ pub(crate) fn load(files: &[PathBuf], dir: &Path, last: Arc<Manifests>) -> Arc<M
 
 /// The resources of the `quorumail dev` whose state directory is `dir`, without status.
 pub fn manifests(dir: &Path) -> Result<Manifests, DeskError> {
-    let files = sources(dir)?.ok_or_else(|| {
+    Ok(Manifests::load_with(&known_sources(dir)?, Overlay::read(dir)?, &dir.join(FILE)))
+}
+
+fn known_sources(dir: &Path) -> Result<Vec<PathBuf>, DeskError> {
+    sources(dir)?.ok_or_else(|| {
         DeskError::Failed(format!("{} does not name its files; restart quorumail dev", dir.display()))
-    })?;
-    Ok(Manifests::load_with(&files, Overlay::read(dir)?, &dir.join(FILE)))
+    })
 }
 
 /// An object of a running `quorumail dev`.
@@ -185,9 +188,22 @@ pub fn create(dir: &Path, manifest: Value) -> Result<u64, DeskError> {
     })
 }
 
-/// An object as it is in force, with a `resourceVersion` for a conditional [`patch`].
-pub(crate) fn get(dir: &Path, kind: &str, namespace: &str, name: &str) -> Result<Value, DeskError> {
-    let (uid, resources) = (format!("{kind}/{namespace}/{name}"), manifests(dir)?);
+/// An object as it is in force, with a `resourceVersion` for a conditional [`patch`]. The files are parsed only if they
+/// have changed since the `last` reading.
+pub(crate) fn get(
+    dir: &Path,
+    last: Arc<Manifests>,
+    kind: &str,
+    namespace: &str,
+    name: &str,
+) -> Result<Value, DeskError> {
+    let files = if last.paths.is_empty() { known_sources(dir)? } else { last.paths.clone() };
+    let stored = Overlay::read(dir)?;
+    let resources = match last.is_current(&files, &stored) {
+        true => last,
+        false => Arc::new(last.reload(&files, stored, &dir.join(FILE))),
+    };
+    let uid = format!("{kind}/{namespace}/{name}");
     let mut object = resources
         .overlay
         .in_force(&uid, &resources.written.get(&uid).and_then(Written::value))
@@ -398,6 +414,20 @@ mod tests {
         assert_eq!(added.mailboxes.len(), 1);
         fs::remove_file(dir.path().join("new.yaml")).unwrap();
         assert_eq!(reload(added).mailboxes.len(), 0);
+    }
+
+    #[test]
+    fn an_object_is_current_however_old_the_last_reading_is() {
+        let setup = Setup::new();
+        let first = setup.load(Arc::default());
+        let spec = |last| get(setup.dir(), last, "Mailbox", "default", "alice").unwrap()["spec"].clone();
+        assert_eq!(spec(first.clone()), spec(Arc::default()));
+
+        setup.patch("alice", json!({"suspended": true})).unwrap();
+        assert_eq!(spec(first)["suspended"], true);
+        let patched = setup.load(Arc::default());
+        setup.write("alice", json!({"displayName": "Alice"}));
+        assert_eq!(spec(patched)["displayName"], "Alice");
     }
 
     #[test]

@@ -172,6 +172,8 @@ pub struct Manifests {
     /// Names of the objects of other API groups.
     foreign: BTreeSet<String>,
     objects: usize,
+    /// The files and directories that were read, as they were named.
+    pub(crate) paths: Vec<PathBuf>,
     valid_mailboxes: Validated<Extended<Mailbox>>,
     valid_lists: Validated<Extended<MailingList>>,
 }
@@ -195,7 +197,8 @@ impl Manifests {
     /// As [`Self::load_with`]. Checks only the Mailboxes and MailingLists that differ from these.
     pub(crate) fn reload(&self, paths: &[PathBuf], overlay: Overlay, overlay_file: &Path) -> Self {
         let (valid_mailboxes, valid_lists) = (self.valid_mailboxes.next(), self.valid_lists.next());
-        let mut resources = Self { overlay, valid_mailboxes, valid_lists, ..Self::default() };
+        let mut resources =
+            Self { overlay, paths: paths.to_vec(), valid_mailboxes, valid_lists, ..Self::default() };
         for path in paths {
             match files(path) {
                 Ok(files) => files.iter().for_each(|file| resources.load_file(file)),

@@ -18,7 +18,7 @@ use std::{
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, LazyLock},
+    sync::{Arc, LazyLock, Weak},
 };
 
 use async_trait::async_trait;
@@ -44,7 +44,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     platform::FilePlatform,
-    snapshot::{Observations, Snapshot},
+    snapshot::{Inputs, Observations, Snapshot},
 };
 use crate::{DevError, layout, onboarding::Local, resources::Manifests, state};
 
@@ -60,7 +60,7 @@ pub fn open(dir: &Path) -> Result<Vec<Desk>, DeskError> {
     let Some(snapshot) = state::read_json(&dir.join(DIR).join(SNAPSHOT))? else { return Ok(Vec::new()) };
     let addresses = state::cluster(dir)?.map(|cluster| cluster.admin).unwrap_or_default();
     let admin = Arc::new(connect(dir, &addresses)?);
-    desks(dir, &Arc::new(snapshot), &admin, &watch::channel(0).1)
+    desks(dir, &Arc::new(snapshot), &Weak::new(), &admin, &watch::channel(0).1)
 }
 
 pub(crate) fn connect(dir: &Path, addresses: &[String]) -> Result<AdminClient, DeskError> {
@@ -72,6 +72,7 @@ pub(crate) fn connect(dir: &Path, addresses: &[String]) -> Result<AdminClient, D
 fn desks(
     dir: &Path,
     snapshot: &Arc<Snapshot>,
+    files: &Weak<Manifests>,
     admin: &Arc<AdminClient>,
     applied: &watch::Receiver<u64>,
 ) -> Result<Vec<Desk>, DeskError> {
@@ -89,6 +90,7 @@ fn desks(
             desk: Arc::new(resource.resource.clone()),
             scope: scope.clone(),
             snapshot: snapshot.clone(),
+            files: files.clone(),
             resources: all.within(&scope),
             applied: applied.clone(),
         });
@@ -106,6 +108,7 @@ fn desks(
 
 /// What was published last.
 struct Current {
+    inputs: Inputs,
     snapshot: Arc<Snapshot>,
     desks: Vec<Desk>,
     admin: Arc<AdminClient>,
@@ -139,6 +142,8 @@ pub(crate) struct Console {
     tasks: JoinSet<()>,
     is_listening: bool,
     is_working: bool,
+    /// Whether the current snapshot is in its file.
+    is_saved: bool,
     /// Why desks or the console are out of service.
     pub(crate) problems: Vec<String>,
     /// Why MailIncidents of the files were not applied.
@@ -165,6 +170,7 @@ impl Console {
             tasks: JoinSet::new(),
             is_listening: false,
             is_working: false,
+            is_saved: false,
             problems: Vec::new(),
             incident_problems: Vec::new(),
         };
@@ -189,8 +195,8 @@ impl Console {
     /// Shows the resources to the desks. `is_applied`: the observations are of these resources.
     pub(crate) fn publish(
         &mut self,
-        resources: &Manifests,
-        observations: &Observations,
+        resources: &Arc<Manifests>,
+        observations: &Arc<Observations>,
         addresses: &[String],
         is_applied: bool,
     ) {
@@ -221,8 +227,8 @@ impl Console {
 
     fn try_publish(
         &mut self,
-        resources: &Manifests,
-        observations: &Observations,
+        resources: &Arc<Manifests>,
+        observations: &Arc<Observations>,
         addresses: &[String],
     ) -> Result<(), DeskError> {
         let dir = &self.shared.dir;
@@ -234,12 +240,15 @@ impl Console {
                 same.into_iter().for_each(|same| record.clone_from(same));
             }
         }
-        let url = format!("https://{}", self.address);
-        let mut snapshot = Snapshot::new(resources, observations, &records, url);
-        for condition in crate::unmanaged::read(dir)? {
-            Arc::make_mut(&mut snapshot.cluster).status.get_or_insert_default().conditions.push(condition);
-        }
-        let snapshot = Arc::new(snapshot);
+        let (files, unmanaged) = (Arc::downgrade(resources), crate::unmanaged::read(dir)?);
+        let inputs = Inputs { files, observations: Arc::clone(observations), records, unmanaged };
+        let before = self.shared.current.read().clone();
+        let unchanged =
+            before.as_ref().filter(|before| before.inputs == inputs).map(|before| before.snapshot.clone());
+        let (file, is_new) = (dir.join(DIR).join(SNAPSHOT), unchanged.is_none());
+        let snapshot = unchanged.unwrap_or_else(|| {
+            Arc::new(Snapshot::new(resources, &inputs, format!("https://{}", self.address)))
+        });
         for desk in &snapshot.desks {
             let conditions = desk.status.as_ref().map_or(&[][..], |status| &status.conditions);
             let is_out = desk.status.as_ref().is_some_and(|status| status.scope.is_none());
@@ -247,17 +256,22 @@ impl Console {
             self.problems
                 .extend(problem.map(|found| format!("{}: {}", resources.origin(&**desk), found.message)));
         }
-        let before = self.shared.current.read().clone();
         let admin = match before.filter(|before| before.addresses == addresses) {
             Some(before) => before.admin.clone(),
             None => Arc::new(connect(dir, addresses)?),
         };
-        let desks = desks(dir, &snapshot, &admin, &self.applied.subscribe())?;
-        let text = serde_json::to_string(&*snapshot).expect("resources are serializable");
-        *self.shared.current.write() =
-            Some(Arc::new(Current { snapshot, desks, admin, addresses: addresses.to_vec() }));
-        state::make_dir(&dir.join(DIR))?;
-        Ok(state::write(&dir.join(DIR).join(SNAPSHOT), text.as_bytes())?)
+        let desks = desks(dir, &snapshot, &inputs.files, &admin, &self.applied.subscribe())?;
+        let current =
+            Current { inputs, snapshot: snapshot.clone(), desks, admin, addresses: addresses.to_vec() };
+        *self.shared.current.write() = Some(Arc::new(current));
+        self.is_saved &= !is_new;
+        if !self.is_saved {
+            let text = serde_json::to_string(&*snapshot).expect("resources are serializable");
+            state::make_dir(&dir.join(DIR))?;
+            state::write(&file, text.as_bytes())?;
+            self.is_saved = true;
+        }
+        Ok(())
     }
 
     /// Starts the background work, if there is a desk and it does not run yet. Call it once the nodes are ready.

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -20,7 +20,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::{DIR, PROBES, snapshot::Snapshot};
-use crate::{overlay, state};
+use crate::{overlay, resources::Manifests, state};
 
 /// How long a change waits to be applied, so that the next page shows it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,6 +31,8 @@ pub(super) struct FilePlatform {
     pub(super) desk: Arc<SupportDesk>,
     pub(super) scope: Scope,
     pub(super) snapshot: Arc<Snapshot>,
+    /// The reading of the files that the snapshot is of, while `quorumail dev` has it.
+    pub(super) files: Weak<Manifests>,
     /// Those within the scope.
     pub(super) resources: Arc<DeskResources>,
     /// The version of the overlay that has been applied. Closed in other processes than `quorumail dev`.
@@ -90,7 +92,8 @@ impl Platform for FilePlatform {
     async fn object(&self, kind: &str, namespace: &str, name: &str) -> Result<Value, DeskError> {
         changes::check_patchable(&self.desk, &self.resources, kind, namespace, name)?;
         let (dir, [kind, namespace, name]) = (self.dir.clone(), [kind, namespace, name].map(str::to_owned));
-        blocking(move || overlay::get(&dir, &kind, &namespace, &name)).await
+        let last = self.files.upgrade().unwrap_or_default();
+        blocking(move || overlay::get(&dir, last, &kind, &namespace, &name)).await
     }
 
     async fn patch(&self, kind: &str, namespace: &str, name: &str, patch: Value) -> Result<(), DeskError> {

@@ -1,8 +1,12 @@
 //! The resources with the status that `quorumail dev` can know, as the console and the CLI see them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Resource, ResourceExt as _};
 use quorumail_core::{
     ciphertext, dns, mailbox, maildomain, mailinglist, secret_keys::text, tenancy::Tenancy,
@@ -23,10 +27,10 @@ use crate::{
 };
 
 /// The result of a round, by the uid of each resource.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub(crate) struct Observations(BTreeMap<String, Observation>);
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 struct Observation {
     /// The address or domain in force.
     name: String,
@@ -75,6 +79,24 @@ impl Observations {
     }
 }
 
+/// All that a [`Snapshot`] depends on.
+pub(crate) struct Inputs {
+    pub(crate) files: Weak<Manifests>,
+    pub(crate) observations: Arc<Observations>,
+    /// The DNS records of each domain, with their state if it was looked up.
+    pub(crate) records: BTreeMap<String, Vec<DnsRecord>>,
+    /// The MailCluster's conditions about accounts without a resource.
+    pub(crate) unmanaged: Vec<Condition>,
+}
+
+impl PartialEq for Inputs {
+    fn eq(&self, other: &Self) -> bool {
+        self.files.ptr_eq(&other.files)
+            && (&self.observations, &self.records, &self.unmanaged)
+                == (&other.observations, &other.records, &other.unmanaged)
+    }
+}
+
 /// What the desks are built from. It is also written to the state directory, for the CLI.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -94,13 +116,9 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// `records` are the DNS records of each domain, with their state if it was looked up.
-    pub(crate) fn new(
-        resources: &Manifests,
-        observations: &Observations,
-        records: &BTreeMap<String, Vec<DnsRecord>>,
-        url: String,
-    ) -> Self {
+    /// `resources` are the files of `inputs`.
+    pub(crate) fn new(resources: &Manifests, inputs: &Inputs, url: String) -> Self {
+        let Inputs { observations, records, unmanaged, .. } = inputs;
         // Conditions have no history here; a fixed time keeps the snapshot's file from changing.
         let now = *super::STARTED;
         let tenancy = tenants::tenancy(resources);
@@ -145,6 +163,13 @@ impl Snapshot {
         let organisation = resources.clusters.first().and_then(|one| one.spec_extension.organisation.clone());
         let mut snapshot = Self { url, cluster, organisation, domains, mailboxes, lists, desks, secrets };
         snapshot.assess(&resources.desks, &tenancy, now);
+        for condition in unmanaged {
+            Arc::make_mut(&mut snapshot.cluster)
+                .status
+                .get_or_insert_default()
+                .conditions
+                .push(condition.clone());
+        }
         snapshot
     }
 
