@@ -22,7 +22,7 @@ pub const FILE: &str = "format-level.json";
 const FIRST_LEVEL: u32 = 1;
 
 /// What users get with each format level.
-const FEATURES: [(u32, &str); 15] = [
+const FEATURES: [(u32, &str); 16] = [
     (3, "Sieve, sharing, sendAs, second factors, the quarantine, support desks and sending limits"),
     (3, "added partitions and moves of mailboxes"),
     (4, "renames and legal holds"),
@@ -38,6 +38,7 @@ const FEATURES: [(u32, &str); 15] = [
     (7, "keeping new mailboxes and lists out of stopped or full partitions"),
     (7, "the Sieve extensions extracttext, foreverypart, ihave and mime"),
     (7, "the origins of list members, and senders that list owners allow or ban"),
+    (7, "compression of the index"),
 ];
 
 /// The format levels that the mailnodes report.
