@@ -28,11 +28,12 @@ SETTLE = 2.0  # seconds of writing before and after an event that belong to it
 
 
 class Writer(threading.Thread):
-    """Sends without pause to the mailbox of one recipient, at one of the servers (`host:port`) after the other; notes when each message was
+    """Sends, with `pause` seconds between messages, to the mailbox of one recipient, at one of the servers (`host:port`) after the other; notes when each message was
     acknowledged."""
 
-    def __init__(self, recipient, servers, first=0):
+    def __init__(self, recipient, servers, first=0, pause=0):
         super().__init__(daemon=True)
+        self.pause = pause
         self.recipient, self.servers, self.turn = recipient, servers, first
         self.acknowledged, self.failed, self.stop = [], 0, False
         self.sessions = {}
@@ -50,6 +51,7 @@ class Writer(threading.Thread):
             try:
                 self.session(server).sendmail("bench@elsewhere.example", [self.recipient], f"Subject: {self.turn}\r\n\r\nsmall\r\n")
                 self.acknowledged.append(time.monotonic())
+                time.sleep(self.pause)
             except (OSError, smtplib.SMTPException):
                 self.failed += 1
                 self.sessions.pop(server, None)

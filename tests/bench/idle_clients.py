@@ -22,6 +22,8 @@ TIMEOUT = 120
 MAX_BACKOFF = 30
 # Only the first connections are paced. After a failure, all clients return at once.
 CONNECTING_AT_ONCE = 32
+# With more, this one process would take longer for a handshake than a node waits, and never finish any.
+HANDSHAKES_AT_ONCE = 1000
 # Below a node's limit of connections from one address.
 CLIENTS_PER_ADDRESS = 200
 FIRST_SOURCE = ipaddress.IPv4Address("127.0.1.1")
@@ -68,12 +70,14 @@ class Connection:
             raise Rejection(line)
         return line
 
-    async def start_idle(self, source: str, server: str, tls: ssl.SSLContext, user: str) -> None:
+    async def connect(self, source: str, server: str, tls: ssl.SSLContext) -> None:
         self.socket.bind((source, 0))
         await asyncio.get_running_loop().sock_connect(self.socket, mail.split(server))
         self.socket = tls.wrap_socket(self.socket, do_handshake_on_connect=False)
         await self.complete(self.socket.do_handshake)
         await self.line()
+
+    async def start_idle(self, user: str) -> None:
         for command in (f'LOGIN {user} "{PASSWORD}"', "SELECT INBOX", "IDLE"):
             self.socket.sendall(f"a {command}\r\n".encode())
             while not (await self.line()).startswith((b"a OK", b"+")):
@@ -91,6 +95,7 @@ class IdleClients:
         self.idle = Counter(dict.fromkeys(servers, 0))
         # By outcome: the attempts that failed.
         self.failures = Counter(dict.fromkeys([DEFERRED, DROPPED, REFUSED], 0))
+        self.handshakes = asyncio.Semaphore(HANDSHAKES_AT_ONCE)
         self.stop = threading.Event()
         self.thread = threading.Thread(target=lambda: asyncio.run(self.run()))
 
@@ -117,7 +122,9 @@ class IdleClients:
             with closing(Connection()) as connection:
                 try:
                     async with asyncio.timeout(TIMEOUT):
-                        await connection.start_idle(source, server, self.tls, user)
+                        async with self.handshakes:
+                            await connection.connect(source, server, self.tls)
+                        await connection.start_idle(user)
                 except Rejection as rejection:
                     is_temporary = rejection.args[0].startswith((b"* BYE", b"a NO [UNAVAILABLE]"))
                     self.failures[DEFERRED if is_temporary else REFUSED] += 1

@@ -50,10 +50,12 @@ from console import ADMIN, ALICE, Console, documents, mailbox, manifest, passwor
 CONSOLE = runpy.run_path(str(Path(__file__).with_name("console.py")))
 
 NODES = 3
-TIMEOUT = 1800
+TIMEOUT, RECONNECT_TIMEOUT = 1800, 300
 MESSAGE_BYTES = 100 << 10
 MAX_MEMBERS = 10_000
 TICKETS = 100
+# Seconds between the messages of each sender during the failover; together they keep the average rate.
+SENDER_PAUSE = 0.06
 # A cluster has settled when it has applied no command for this long, and has used at most these cores.
 SETTLE_SECONDS, SETTLE_CORES = 3, 0.4
 # File descriptors that a process needs apart from the idle connections.
@@ -94,8 +96,8 @@ COMMANDS = {
 }
 PAGES = [*CONSOLE["PAGES"], "/mailboxes/?state=full", f"/lists/{LIST}", "/lists/part0@example.org",
          f"/diagnose/?address={USER}"]
-# The pages that search, count or sort all accounts.
-PAGES_OF_ALL = {"/", "/mailboxes/?q=user42", "/mailboxes/?state=full", "/unused/", "/compliance/", "/lists/",
+# The pages that search, count or sort all accounts, or read lists that have all as members.
+PAGES_OF_ALL = {"/", "/mailboxes/?q=user42", "/mailboxes/?state=full", "/unused/", "/compliance/", "/lists/", "/held/",
                 "/lists/part0@example.org", "/diagnose/"}
 
 
@@ -268,14 +270,14 @@ class Run:
         # As a Service does, once it has noticed.
         lost, *clients.servers = clients.servers
         returning, failures, was_unready = clients.idle[lost], clients.failures.copy(), unready()
-        writers = [Writer(one, dev.all("smtp")[1:], first) for first, one in enumerate(self.users[:4])]
+        writers = [Writer(one, dev.all("smtp")[1:], first, SENDER_PAUSE) for first, one in enumerate(self.users[:4])]
         for writer in writers:
             writer.start()
         time.sleep(SETTLE)
         at, cpu = time.monotonic(), cpu_seconds(survivors)
         dev.kill(0)
         mail.wait_for(lambda: sum(clients.idle[server] for server in clients.servers) == len(clients.users),
-                      TIMEOUT, 0.1, "all clients in IDLE again")
+                      RECONNECT_TIMEOUT, 0.1, "all clients in IDLE again")
         seconds, cpu = time.monotonic() - at, cpu_seconds(survivors) - cpu
         time.sleep(SETTLE)
         for writer in writers:
