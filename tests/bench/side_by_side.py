@@ -129,7 +129,7 @@ def compare(title: str, run: Load, systems: list[System], turns: int, seconds: f
     print(f"\n{title}", flush=True)
     for name, total in {"this build": ours, "the other": theirs}.items():
         print(f"  {name:12}{1000 * total.cpu_seconds / total.count:8.2f} ms of CPU and "
-              f"{total.switches / total.count:6.1f} context switches each, {total.count / total.seconds:6,.0f} a second")
+              f"{total.switches / total.count:6.1f} switches each, {total.count / total.seconds:6,.0f} a second")
     cpu_ratio = ours.cpu_seconds / ours.count / (theirs.cpu_seconds / theirs.count)
     show("  CPU, times the other's", cpu_ratio, GOAL_DAY_CPU if title == DAY else None)
     if title == LONE:
