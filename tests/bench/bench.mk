@@ -11,7 +11,6 @@ bench: bench-packages ## Over an hour of benchmarks: mail beside Postfix and Dov
 	$(BENCH) $(PYTHON) tests/bench/aged.py --messages 30000 300000 --minutes 2
 	$(BENCH) $(PYTHON) tests/bench/zones.py
 	$(BENCH) $(PYTHON) tests/bench/office.py
-	$(BENCH) $(PYTHON) tests/bench/email_set.py
 	$(BENCH) $(PYTHON) tests/bench/filtered.py
 	$(BENCH) $(PYTHON) tests/bench/rules.py
 	$(BENCH) $(PYTHON) tests/bench/plan.py
@@ -20,7 +19,6 @@ bench: bench-packages ## Over an hour of benchmarks: mail beside Postfix and Dov
 	$(BENCH) $(PYTHON) tests/bench/silent_hosts.py
 	$(BENCH) $(PYTHON) tests/bench/dead_domains.py
 	$(BENCH) $(PYTHON) tests/bench/mailing.py
-	$(BENCH) $(PYTHON) tests/bench/mail_log.py
 	$(BENCH) $(PYTHON) tests/bench/trace.py
 	$(BENCH) $(PYTHON) tests/bench/console.py
 	$(BENCH) $(PYTHON) tests/bench/large.py
@@ -41,8 +39,6 @@ bench: bench-packages ## Over an hour of benchmarks: mail beside Postfix and Dov
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 10000 --credentials hash --unrelated 10000 --applied-first --passwords 3 || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_node_loss.py --losses 4 || status=$$?; \
 	QUORUMAIL_E2E=kubernetes $(BENCH) $(PYTHON) -m pytest -q -s -p no:cacheprovider tests/e2e/test_kubernetes.py -k to_another_image || status=$$?; \
-	$(BENCH) $(PYTHON) tests/bench/kubernetes_directory.py || status=$$?; \
-	$(OUT)/cluster down; $(BENCH) $(PYTHON) tests/bench/kubernetes_console.py || status=$$?; \
 	$(OUT)/cluster down; exit $$status
 
 BENCH := QUORUMAIL_BIN=$(CARGO_TARGET_DIR)/release
@@ -63,10 +59,10 @@ bench-all: bench ## Every figure of docs/benchmarks.md: more than five hours, 40
 	$(BENCH) $(PYTHON) tests/bench/sweep.py
 	$(BENCH) $(PYTHON) tests/bench/writes.py
 	$(BENCH) $(PYTHON) tests/bench/memory.py
-	$(BENCH) FOLDER_ALONE=1 FOLDER_MESSAGES=1000000 $(PYTHON) tests/bench/folder.py
 	$(BENCH) $(PYTHON) tests/bench/restart.py
 	$(ON_CLUSTER) $(BENCH) $(PYTHON) tests/bench/backup.py --copies-only --s3 || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --unrelated 10000 || status=$$?; \
+	$(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 5000,50000 --credentials hash --with-finalizers || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_node_loss.py || status=$$?; \
 	$(OUT)/cluster down; exit $$status
 

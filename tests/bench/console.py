@@ -8,8 +8,7 @@ ticket. The full one also has 10,000 mailboxes without mail (`BENCH_MAILBOXES`) 
 connection, and the script compares the medians. Queues, quarantine, lists and approvals are empty in both runs.
 
 The memory is that of the `quorumail dev` process, which serves the console and runs the desk's background work. It also
-holds the parsed resource files, and no Kubernetes caches, so it only approximates the operator's, which
-kubernetes_console.py measures.
+holds the parsed resource files, and no Kubernetes caches, so it only approximates the operator's.
 """
 
 import http.client
