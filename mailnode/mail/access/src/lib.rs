@@ -38,6 +38,7 @@ mod shared_body;
 pub mod signer;
 mod slow_lane;
 pub mod support;
+pub mod thread_limit;
 pub mod throttle;
 pub mod totp;
 pub mod watch;

@@ -11,6 +11,8 @@ use quorumail_authentication::{self as authentication, Algorithm, SigningKey};
 use quorumail_message::{Address, Domain, headers, transfer::transfer_form};
 use quorumail_store::{Directory, DkimAlgorithm, DkimKey, Timestamp};
 
+use crate::thread_limit::ThreadLimit;
+
 /// Domains whose keys are held ready; with more, they are all read again.
 const MAX_READY: usize = 1024;
 
@@ -18,9 +20,17 @@ const MAX_READY: usize = 1024;
 type Ready = (Arc<[DkimKey]>, Arc<[SigningKey]>);
 
 /// Signs messages.
-#[derive(Default)]
 pub struct Signer {
     ready: Mutex<HashMap<Domain, Ready>>,
+    threads: ThreadLimit,
+}
+
+impl Default for Signer {
+    fn default() -> Self {
+        // More threads than processors, so that small messages pass a few large ones.
+        let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        Self { ready: Mutex::default(), threads: ThreadLimit::new(4 * processors) }
+    }
 }
 
 impl Signer {
@@ -53,7 +63,7 @@ impl Signer {
         let Some(keys) = directory.dkim_keys(&domain) else { return String::new() };
         let (signer, message) = (Arc::clone(self), message.clone());
         // A millisecond for RSA, and more to hash a large body.
-        let signed = tokio::task::spawn_blocking(move || {
+        let signed = self.threads.run(move || {
             let keys = signer.ready(&domain, keys);
             // RFC 6376 5.3: sign the message as the verifier will receive it, with long lines folded.
             authentication::sign(&transfer_form(&message), &domain, &keys, at)

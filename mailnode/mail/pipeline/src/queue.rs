@@ -14,6 +14,7 @@ use bytes::Bytes;
 use quorumail_access::{
     groups::{self, CommandFailure, DIRECTORY, Groups},
     signer::Signer,
+    thread_limit::ThreadLimit,
     watch::Watchers,
 };
 use quorumail_consensus::GroupId;
@@ -45,6 +46,8 @@ use crate::{
 
 /// For a command or a read. Delivery tries again by itself.
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// Threads that read entries from the index.
+const READERS: usize = 8;
 
 /// All partitions of the cluster; work is done in those that this node leads.
 pub struct DeliveryQueue {
@@ -58,6 +61,7 @@ pub struct DeliveryQueue {
     recipients_per_hour: Option<NonZeroU32>,
     led: watch::Receiver<Vec<PartitionId>>,
     recorder: Option<Recorder>,
+    readers: ThreadLimit,
 }
 
 impl DeliveryQueue {
@@ -93,6 +97,7 @@ impl DeliveryQueue {
             recipients_per_hour: None,
             led,
             recorder: None,
+            readers: ThreadLimit::new(READERS),
         }
     }
 
@@ -347,8 +352,7 @@ impl DeliveryQueue {
     ) -> Result<Vec<QueueEntry>, Unavailable> {
         self.groups.consensus.catch_up(Groups::group(partition), TIMEOUT).await.map_err(unavailable)?;
         let store = self.groups.store.clone();
-        let read =
-            tokio::task::spawn_blocking(move || store.query_origins(partition.0, &OriginQuery::Entries(ids)));
+        let read = self.readers.run(move || store.query_origins(partition.0, &OriginQuery::Entries(ids)));
         let found = read.await.map_err(unavailable)?.map_err(unavailable)?;
         let checked: Vec<_> = found.into_iter().map(|found| self.checked(partition, found)).collect();
         futures::future::try_join_all(checked).await
@@ -527,7 +531,7 @@ impl Queue for DeliveryQueue {
         let ids;
         if is_long {
             let mut copy = window.clone();
-            let selected = tokio::task::spawn_blocking(move || (select(&mut copy), copy));
+            let selected = self.readers.run(move || (select(&mut copy), copy));
             (ids, *window) = selected.await.map_err(unavailable)?;
         } else {
             ids = select(window);
@@ -552,8 +556,7 @@ impl Queue for DeliveryQueue {
             return Ok(Vec::new());
         }
         let skip = skip.clone();
-        let read =
-            tokio::task::spawn_blocking(move || store.queue_entries(partition.0, &select(&store, &skip)));
+        let read = self.readers.run(move || store.queue_entries(partition.0, &select(&store, &skip)));
         read.await.map_err(unavailable)?.map_err(unavailable)
     }
 
@@ -686,7 +689,7 @@ impl Queue for DeliveryQueue {
         id: QueueId,
     ) -> Result<(Option<QueueOrigin>, Vec<(Address, String)>), Unavailable> {
         let (store, query) = (self.groups.store.clone(), OriginQuery::Entries(vec![id]));
-        let read = tokio::task::spawn_blocking(move || store.query_origins(partition.0, &query));
+        let read = self.readers.run(move || store.query_origins(partition.0, &query));
         let found = read.await.map_err(unavailable)?.map_err(unavailable)?.pop();
         let (_, origin) = found.ok_or_else(|| unavailable("the entry is no longer on this node"))?;
         let chosen = origin.iter().flat_map(|origin| &origin.relays).filter_map(|text| text.split_once(' '));

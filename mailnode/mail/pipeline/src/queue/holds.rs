@@ -86,7 +86,7 @@ impl DeliveryQueue {
     pub(super) async fn submitter(&self, entry: &QueueEntry) -> Result<Option<Address>, Unavailable> {
         let (store, query) = (self.groups.store.clone(), OriginQuery::Entries(vec![entry.id]));
         let partitions = self.groups.partitions();
-        let read = tokio::task::spawn_blocking(move || {
+        let read = self.readers.run(move || {
             partitions.map(|group| store.query_origins(group.0, &query)).collect::<Result<Vec<_>, _>>()
         });
         let found = read.await.map_err(unavailable)?.map_err(unavailable)?;

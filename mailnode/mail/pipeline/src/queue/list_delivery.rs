@@ -219,7 +219,7 @@ impl DeliveryQueue {
     /// The partition of an entry in one of this node's replicas, and how many recipients are held there.
     async fn held_beside(&self, id: QueueId) -> Result<(PartitionId, u64), Unavailable> {
         let (store, mut partitions) = (self.groups.store.clone(), self.groups.partitions());
-        let read = tokio::task::spawn_blocking(move || {
+        let read = self.readers.run(move || {
             let query = OriginQuery::Entries(vec![id]);
             let group = partitions
                 .find(|group| store.query_origins(group.0, &query).is_ok_and(|found| !found.is_empty()))?;
