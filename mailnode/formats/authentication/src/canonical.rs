@@ -50,7 +50,8 @@ pub fn relaxed_field(name: &[u8], raw: &[u8], mut sink: impl FnMut(&[u8])) {
     let value = raw.iter().position(|b| *b == b':').map_or(&raw[raw.len()..], |colon| &raw[colon + 1..]);
     sink(&name.to_ascii_lowercase());
     sink(b":");
-    let unfolded: Vec<u8> = value.iter().copied().filter(|b| !matches!(b, b'\r' | b'\n')).collect();
+    let mut unfolded = value.to_vec();
+    unfolded.retain(|b| !matches!(b, b'\r' | b'\n'));
     squeeze(trim_start(trim_end(&unfolded)), &mut sink);
     sink(b"\r\n");
 }

@@ -25,6 +25,7 @@ impl Reply {
 
     /// Appends the line.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        out.reserve("250  \r\n".len() + self.enhanced.len() + self.text.len().min(MAX_TEXT));
         out.extend_from_slice(self.code.to_string().as_bytes());
         out.push(b' ');
         if !self.enhanced.is_empty() {

@@ -13,7 +13,7 @@ use tikv_jemalloc_ctl::stats_print::{Options, stats_print};
 use crate::kit::{Cluster, PATIENCE, clients::Smtp, embedded::EmbeddedNode};
 
 /// Includes those of the test's client. Keep it 2 % above the count, which varies with the order of the tasks.
-const MAX_ALLOCATIONS: u64 = 424;
+const MAX_ALLOCATIONS: u64 = 420;
 const MAX_CACHED_INDEX_READS: u64 = 12;
 const MAX_INDEX_READS: u64 = 3;
 const MAX_INDEX_WRITES: u64 = 11;

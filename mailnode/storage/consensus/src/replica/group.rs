@@ -289,7 +289,9 @@ impl Group {
         if metrics.state != ServerState::Leader {
             return false;
         }
-        let alone = metrics.membership_config.voter_ids().count() == 1;
+        // Each message asks this several times, and `voter_ids` allocates.
+        let mut voters = metrics.membership_config.get_joint_config().iter().flatten();
+        let alone = voters.next().is_some_and(|first| voters.all(|other| other == first));
         alone
             || self.quiet.vouches(lease)
             || metrics.last_quorum_acked.is_some_and(|acked| acked.into_inner().elapsed() < lease)

@@ -36,7 +36,7 @@ pub(crate) fn put(txn: &mut Txn<'_>, entry: &QueueEntry) {
 
 pub(crate) fn remove(txn: &mut Txn<'_>, id: QueueId) -> Result<(), StoreError> {
     let key = keys::queue_parameters(id);
-    // A read is cheaper than a tombstone forevery entry.
+    // A read is cheaper than a tombstone for every entry.
     if txn.get(&key)?.is_some() {
         txn.remove(key);
     }
