@@ -10,6 +10,7 @@ use quorumail_crds::{
     condition::{Observed, kind, reason},
     extension::Extended,
     is_paused,
+    mailinglist::ListRole,
 };
 use quorumail_message::Address;
 use quorumail_proto::admin::ListExtension;
@@ -100,14 +101,14 @@ fn plan_list(
         plan.is_domain_of(&owner, &domain, listing) && is_served(plan, &domain, listing)
     };
     match desired_list(list, owner.clone(), mailboxes, is_local) {
-        Ok(mut wanted) => {
+        Ok((mut wanted, overflow)) => {
             extension::set_for_list(&list.spec_extension, &mut wanted);
             if let Err(why) = ListExtension::validate(&wanted.extension()) {
                 return invalid(format!(
                     "{why}: shorten allowedSenders or bannedSenders, or name whole domains"
                 ));
             }
-            let problem = restrict_aliases(plan, list, &mut wanted, listing);
+            let problem = overflow.or(restrict_aliases(plan, list, &mut wanted, listing));
             plan.desired.lists.insert(address, wanted);
             problem.map_or(Verdict::Wanted, Verdict::Partly)
         }
@@ -143,13 +144,13 @@ fn is_served(plan: &DirectoryPlan, domain: &str, listing: &Listing) -> bool {
     exists && !plan.desired.remove_domains.contains(domain)
 }
 
-/// The desired state of the list, or why it is invalid.
+/// The desired state of the list and the condition if members are left out of it, or why it is invalid.
 fn desired_list(
     list: &Extended<MailingList>,
     owner: Owner,
     mailboxes: &[&Extended<Mailbox>],
     is_local: impl Fn(&Extended<Mailbox>) -> bool,
-) -> Result<PlannedList, String> {
+) -> Result<(PlannedList, Option<Observed>), String> {
     let local = list.spec.address.split('@').next().unwrap_or_default();
     if local.len() > MAX_LIST_LOCAL {
         return Err(format!("the local part of its address has more than {MAX_LIST_LOCAL} characters"));
@@ -162,8 +163,8 @@ fn desired_list(
             return Err("the list is its own member; remove it from members".to_owned());
         }
     }
-    let wanted = PlannedList::new(&list.spec, owner, selected(list, mailboxes, is_local)?);
-    let bytes: usize = wanted.members.keys().map(String::len).sum();
+    let mut wanted = PlannedList::new(&list.spec, owner, []);
+    let mut bytes: usize = wanted.members.keys().map(String::len).sum();
     if wanted.members.len() > MAX_MEMBERS || bytes > MAX_MEMBER_BYTES {
         return Err(format!(
             "the list has {} members whose addresses total {bytes} bytes; the limit is {MAX_MEMBERS} members and \
@@ -171,10 +172,32 @@ fn desired_list(
             wanted.members.len()
         ));
     }
-    Ok(wanted)
+    // A selector can outgrow the limit without any edit. Refusing the list then would keep its old members and rules.
+    let mut left_out = Vec::new();
+    for address in selected(list, mailboxes, is_local)? {
+        if wanted.members.contains_key(&address) {
+            continue;
+        }
+        if wanted.members.len() < MAX_MEMBERS && bytes + address.len() <= MAX_MEMBER_BYTES {
+            bytes += address.len();
+            wanted.members.insert(address, ListRole::Member);
+        } else {
+            left_out.push(address);
+        }
+    }
+    let overflow = left_out.first().map(|first| {
+        let message = format!(
+            "{} of the mailboxes that memberSelector matches get no posts, such as {first}; the limit is \
+             {MAX_MEMBERS} members and {MAX_MEMBER_BYTES} bytes of addresses: split the list into several lists that \
+             are members of one parent list",
+            left_out.len()
+        );
+        Observed::no(kind::READY, reason::INVALID_SPEC, message)
+    });
+    Ok((wanted, overflow))
 }
 
-/// The addresses of the mailboxes that the list's selector matches and that are `is_local`.
+/// The addresses of the mailboxes that the list's selector matches and that are `is_local`, oldest first.
 fn selected(
     list: &Extended<MailingList>,
     mailboxes: &[&Extended<Mailbox>],
@@ -189,7 +212,10 @@ fn selected(
             && selector.matches(mailbox.labels())
             && is_local(mailbox)
     });
-    Ok(matching.map(|mailbox| mailbox.spec.address.to_lowercase()).collect())
+    let mut matching: Vec<_> =
+        matching.map(|mailbox| (mailbox.creation_timestamp(), mailbox.spec.address.to_lowercase())).collect();
+    matching.sort_unstable();
+    Ok(matching.into_iter().map(|(_, address)| address).collect())
 }
 
 #[cfg(test)]

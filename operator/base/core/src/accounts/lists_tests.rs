@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
-use quorumail_crds::{MailDomain, extension::Extended};
+use quorumail_crds::{MailDomain, extension::Extended, mailinglist::Posting};
 use quorumail_proto::admin::{DomainEntry, ListEntry, MailboxEntry, ReusedReference};
 
 use super::*;
@@ -118,6 +118,34 @@ fn a_list_has_at_most_ten_thousand_members() {
     assert_eq!(plan.verdicts["big"], Verdict::Wanted);
     let plan = planned(&[members(10_001)], &[], &served());
     assert!(blocked(&plan, "big").1.contains("10001 members"));
+}
+
+#[test]
+fn a_list_whose_selector_outgrows_the_limit_follows_its_spec_and_leaves_out_the_newest() {
+    let student = |name: &str, created| {
+        let mut student = (*mailbox(name, "{year: one}")).clone();
+        student.metadata.creation_timestamp = Some(Time(Timestamp::from_second(created).unwrap()));
+        Arc::new(student)
+    };
+    let named: Vec<_> = (0..9998).map(|n| format!("{{address: m{n}@example.net}}")).collect();
+    let spec = format!(
+        "{{address: big@example.org, posting: Owners, memberSelector: {{matchLabels: {{year: one}}}}, \
+         members: [{{address: dean@example.org, role: Owner}}, {}]}}",
+        named.join(", ")
+    );
+    let students = [student("ann", 3), student("bob", 2), student("zoe", 1), student("dean", 4)];
+
+    let plan = planned(&[list("big", &spec)], &students, &served());
+
+    let wanted = &plan.desired.lists["big@example.org"];
+    assert_eq!((wanted.members.len(), wanted.posting), (10_000, Posting::Owners));
+    assert_eq!(wanted.members["dean@example.org"], ListRole::Owner);
+    assert!(wanted.members.contains_key("zoe@example.org"));
+    let message = blocked(&plan, "big").1;
+    assert!(
+        message.starts_with("2 of the mailboxes") && message.contains("such as bob@example.org"),
+        "{message}"
+    );
 }
 
 #[test]
