@@ -8,7 +8,7 @@ use std::{
 };
 
 use quorumail_message::Address;
-use quorumail_model::PartitionId;
+use quorumail_model::{PartitionId, Timestamp};
 use quorumail_polling::poll_pause;
 use tokio::{
     sync::{futures::Notified, watch},
@@ -42,6 +42,7 @@ pub struct Worker {
     context: Arc<Context>,
     claims: Claims,
     is_local_only: bool,
+    takeover_pause: Duration,
 }
 
 impl Worker {
@@ -69,12 +70,24 @@ impl Worker {
             delay_warning: None,
             limits: Vec::new(),
         };
-        Self { context: Arc::new(context), claims: Claims::default(), is_local_only: false }
+        Self {
+            context: Arc::new(context),
+            claims: Claims::default(),
+            is_local_only: false,
+            takeover_pause: Duration::ZERO,
+        }
     }
 
     /// Leaves remote recipients in the queue.
     pub fn with_local_only(mut self, is_local_only: bool) -> Self {
         self.is_local_only = is_local_only;
+        self
+    }
+
+    /// After a change of leader, the old one still finishes its transactions. For this long, the new one therefore
+    /// leaves remote mail alone that was queued before the change. The default is zero.
+    pub fn with_takeover_pause(mut self, pause: Duration) -> Self {
+        self.takeover_pause = pause;
         self
     }
 
@@ -185,6 +198,9 @@ impl Worker {
                         stop: lost.clone(),
                         attempts: JoinSet::new(),
                         misdated: MisdatedSearch::new(),
+                        began: self.context.now(),
+                        // A local delivery is stored once, however often it is attempted.
+                        pause_end: (lane != Lane::Local).then(|| Instant::now() + self.takeover_pause),
                     };
                     (lost, tasks.spawn(task.run()))
                 });
@@ -222,6 +238,9 @@ struct LaneTask {
     stop: CancellationToken,
     attempts: JoinSet<()>,
     misdated: MisdatedSearch,
+    began: Timestamp,
+    /// See [`Worker::with_takeover_pause`].
+    pause_end: Option<Instant>,
 }
 
 impl LaneTask {
@@ -278,6 +297,12 @@ impl LaneTask {
                 return (limits.poll.max(UNAVAILABLE_PAUSE), false);
             }
         };
+        if let Some(end) = self.pause_end.filter(|end| Instant::now() < *end)
+            && due.iter().any(|entry| entry.arrived <= self.began)
+        {
+            self.stop.run_until_cancelled(sleep_until(end)).await;
+            return (MIN_PAUSE, false);
+        }
         let is_full = due.len() >= limit;
         for entry in due {
             let Some(claim) = self.claims.take(partition, lane, &entry) else { continue };

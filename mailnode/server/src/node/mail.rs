@@ -44,6 +44,9 @@ use crate::{
     transport::{Outgoing, Routing, delivery_config, ses_relay},
 };
 
+/// Most hosts answer a message within this time.
+const TAKEOVER_PAUSE: Duration = Duration::from_secs(3);
+
 /// For the lookup of the DMARC policy of a post's author, while the sender waits.
 const LIST_DMARC_TIMEOUT: Duration = Duration::from_secs(6);
 /// resolv.conf(5): without a `nameserver` entry, the name server on the local machine is asked.
@@ -127,7 +130,8 @@ impl MailSetup {
         reports.inbox = reports.inbox.with_feedback(feedback);
         let mut worker =
             Worker::new(delivery, Arc::new(queue.with_recorder(recorder)), dns, transport, observer)
-                .with_delay_warning(config.smtp.delay_warning);
+                .with_delay_warning(config.smtp.delay_warning)
+                .with_takeover_pause(TAKEOVER_PAUSE);
         if let Some(collector) = reports.collector.clone() {
             worker = worker.with_tls_observer(collector);
         }

@@ -1,6 +1,6 @@
 //! Leads that come and go, stops, and a queue that cannot be reached for a while.
 
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use crate::world::{P1, Scene, address, now, several_rounds, until, within};
 
@@ -43,6 +43,36 @@ async fn another_node_takes_over_without_repeating_what_is_done() {
     let taken = scene.systems.taken.lock();
     assert_eq!(taken.iter().filter(|to| **to == address("slow@slow.org")).count(), 20);
     drop(other);
+}
+
+#[tokio::test]
+async fn a_new_leader_leaves_the_old_one_time_to_finish_its_transactions() {
+    let scene = Scene::new();
+    scene.systems.gated.lock().insert("mx.slow.org".into());
+    for _ in 0..20 {
+        scene.world.enqueue(Some("alice@z.org"), &["slow@slow.org"], now());
+    }
+    until("transactions", || scene.systems.at_once.load(Ordering::SeqCst) == 10).await;
+
+    scene.node.led.send_replace(vec![]);
+    let _other = scene.another_with_pause(vec![P1], Duration::from_secs(2));
+    several_rounds().await;
+    scene.systems.gate.add_permits(1000);
+
+    until("the rest", || scene.world.is_empty()).await;
+    assert_eq!(scene.systems.sent.lock().len(), 20);
+}
+
+#[tokio::test]
+async fn new_mail_does_not_wait_for_the_old_leader() {
+    let scene = Scene::new();
+    scene.node.led.send_replace(vec![]);
+    let _other = scene.another_with_pause(vec![P1], Duration::from_hours(1));
+    several_rounds().await;
+
+    scene.world.enqueue(Some("alice@z.org"), &["bob@x.org"], now());
+
+    until("delivery", || scene.world.is_empty()).await;
 }
 
 #[tokio::test]

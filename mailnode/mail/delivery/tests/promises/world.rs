@@ -451,13 +451,17 @@ impl Scene {
             started: AtomicUsize::new(0),
         });
         let events = Arc::new(Events::default());
-        let node = start(&world, &systems, &events, &config, vec![P1]);
+        let node = start(&world, &systems, &events, &config, vec![P1], Duration::ZERO);
         Self { world, systems, events, node, config }
     }
 
     /// One more node.
     pub(crate) fn another(&self, led: Vec<PartitionId>) -> Running {
-        start(&self.world, &self.systems, &self.events, &self.config, led)
+        self.another_with_pause(led, Duration::ZERO)
+    }
+
+    pub(crate) fn another_with_pause(&self, led: Vec<PartitionId>, takeover_pause: Duration) -> Running {
+        start(&self.world, &self.systems, &self.events, &self.config, led, takeover_pause)
     }
 }
 
@@ -467,10 +471,12 @@ fn start(
     events: &Arc<Events>,
     config: &Config,
     led: Vec<PartitionId>,
+    takeover_pause: Duration,
 ) -> Running {
     let (led, _) = watch::channel(led);
     let node = Arc::new(Node { world: world.clone(), led: led.clone() });
-    let worker = Worker::new(config.clone(), node, systems.clone(), systems.clone(), events.clone());
+    let worker = Worker::new(config.clone(), node, systems.clone(), systems.clone(), events.clone())
+        .with_takeover_pause(takeover_pause);
     let stop = CancellationToken::new();
     let stopped = stop.clone();
     let task = tokio::spawn(async move { worker.run(stopped).await });
