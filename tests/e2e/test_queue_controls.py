@@ -1,5 +1,7 @@
 """`quorumail queue` holds, releases and deletes one mailing, or the mail for one domain."""
 
+import json
+import smtplib
 from collections import Counter
 
 import pytest
@@ -7,23 +9,27 @@ import pytest
 import mail
 from scripted_hosts import Host, refuse
 from senders import AUTHOR, LIST, quorumail_sender
+from shared_cluster import resource
 
 FEW = [f"member{number}@few.relayed.test" for number in range(3)]
 # More than one page of a pass over the queue.
 MEMBERS = FEW + [f"member{number}@many.relayed.test" for number in range(520)]
 LETTER = "friend@letter.relayed.test"
+OUTER = "all@example.org"
+
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
+def sending(tmp_path_factory):
     with Host() as relay, quorumail_sender(tmp_path_factory.mktemp("controls"), relay, MEMBERS, retry=1) as sender:
         yield sender, relay
 
 
 @pytest.fixture
-def world(cluster):
+def world(sending):
     """The relay defers everything, and the queue is empty."""
-    sender, relay = cluster
+    sender, relay = sending
     relay.script = refuse("RCPT", "450 4.2.0 later")
     relay.delivered.clear()
     yield sender, relay
@@ -40,6 +46,19 @@ def changed(sender, *words):
 def post(sender):
     sender.post()
     mail.wait_for(lambda: len(sender.listing()) == len(MEMBERS), what="all copies")
+
+
+def entries(sender, limit):
+    done = sender.run("list", "--limit", str(limit), "-o", "json")
+    return json.loads(done.stdout), done.stderr
+
+
+def raises(action, *arguments):
+    try:
+        action(*arguments)
+    except smtplib.SMTPException:
+        return True
+    return False
 
 
 def held(sender):
@@ -90,6 +109,21 @@ def test_a_post_is_stopped_however_far_its_expansion_is(world):
 
     mail.wait_for(sender.is_expanded, what="the expansion")
     assert held(sender) == {LIST: len(MEMBERS)}
+
+
+def test_an_outer_list_selects_only_its_own_posts_among_the_copies_of_an_inner_one(world):
+    sender, _ = world
+    spec = {"address": OUTER, "posting": "Anyone", "members": [{"address": LIST}]}
+    sender.dev.write("outer.yaml", resource("MailingList", "all", spec))
+    mail.wait_for(lambda: not raises(sender.send, OUTER), what="the outer list")
+    sender.post()
+    everything = 2 * len(MEMBERS)
+    mail.wait_for(lambda: len(entries(sender, 10_000)[0]) == everything, what="more than 1,000 listed copies")
+    assert entries(sender, 10_000)[1] == "" and "there may be more" in entries(sender, everything - 1)[1]
+
+    assert changed(sender, "hold", "--sender", OUTER) == len(MEMBERS)
+
+    assert sorted(mailing["held"] for mailing in sender.listing("--mailings")) == [0, len(MEMBERS)]
 
 
 def test_a_domain_is_held_and_deleted_without_the_other_recipients_of_its_messages(world):

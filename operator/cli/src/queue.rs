@@ -152,6 +152,11 @@ pub(super) async fn run(target: &Target, format: Format, command: &QueueCommand)
             let request = ListQueueRequest { class: class.into(), limit: *limit, id: String::new() };
             let (entries, missing) = list(target, request).await?;
             output::print(format, &entries, |entries| list_table(entries, class, Timestamp::now()))?;
+            if entries.len() >= *limit as usize {
+                eprintln!(
+                    "note: these are the oldest {limit} entries, and there may be more; see --limit and --mailings"
+                );
+            }
             return crate::require_complete(missing);
         }
         QueueCommand::Show { id } => {

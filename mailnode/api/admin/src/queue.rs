@@ -34,8 +34,10 @@ use crate::{
     unreadable,
 };
 
-/// Entries in an answer when the caller names no number, and at most.
+/// Entries in an answer when the caller names no number.
 const LIST_LIMIT: u32 = 1000;
+/// Entries in an answer at most.
+const MAX_LIST_LIMIT: u32 = 10_000;
 /// Entries that one call acts on, of each partition.
 const ACT_LIMIT: u32 = 10_000;
 /// Entries of each partition that one call for a sender acts on. The client repeats the call.
@@ -91,7 +93,7 @@ pub(crate) async fn list(
     gaps: &mut Gaps,
 ) -> Result<Vec<admin::QueueEntry>, Status> {
     let class = class_in(request.class)?;
-    let limit = if request.limit == 0 { LIST_LIMIT } else { request.limit.min(LIST_LIMIT) };
+    let limit = if request.limit == 0 { LIST_LIMIT } else { request.limit.min(MAX_LIST_LIMIT) };
     if !request.id.is_empty() {
         let found = found(groups, parse_id(&request.id)?, gaps).await?;
         let with_digest = |(group, entry, body): (GroupId, QueueEntry, Bytes)| admin::QueueEntry {

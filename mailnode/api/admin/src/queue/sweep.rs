@@ -4,18 +4,18 @@
 //! range of keys in each partition.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
-use quorumail_access::groups::{self, CommandFailure, WHOLE_READ_COPIES};
+use quorumail_access::groups::{self, CommandFailure, Groups, WHOLE_READ_COPIES};
 use quorumail_consensus::GroupId;
 use quorumail_events::{self as events, Handled};
 use quorumail_lists::Lists;
-use quorumail_message::{Address, Domain};
+use quorumail_message::{Address, Domain, list::has_passed};
 use quorumail_opaque::async_impl;
 use quorumail_proto::{
     admin::{
@@ -26,18 +26,21 @@ use quorumail_proto::{
     message,
 };
 use quorumail_store::{
-    EntryWithOrigin, ExpandingPost, GROUPS_LEVEL, ListRecord, Operation, OriginQuery, PostControl, Query,
-    QueueClass, QueueEntry, QueueId, Refusal, Reply, Resolution,
+    EntryWithOrigin, ExpandingPost, GROUPS_LEVEL, ListId, ListRecord, Operation, OriginQuery, PostControl,
+    Query, QueueClass, QueueEntry, QueueId, Refusal, Reply, Resolution,
 };
 use tonic::{Request, Response, Status};
 
 use super::{Edit, Edited, Editor, accounts, act_on, parse_id};
 use crate::{AdminService, TIMEOUT, failed, parse_address, unreadable};
 
-/// Entries in one reply of a partition.
+/// Entries in the first reply of a partition.
 const PAGE: u32 = 500;
-/// Entries that are changed at a time. A hold has to outrun the deliveries.
-const CONCURRENT_EDITS: usize = 128;
+/// Entries in the later ones, which are all changed at a time. A hold has to outrun the deliveries, and in a busy
+/// partition each round trip waits behind hundreds of them.
+const LARGE_PAGE: u32 = 2000;
+/// Partitions that are asked at a time whether they have anything to look at.
+const CONCURRENT_CHECKS: usize = 64;
 /// A step begins no further page after this time, or with this many mailings.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 const STEP_MAILINGS: usize = 2000;
@@ -103,23 +106,35 @@ fn id_range(mailing: Option<u64>) -> (QueueId, QueueId) {
     (QueueId(u128::from(first) << 64), QueueId((u128::from(last) << 64) | u128::from(u64::MAX)))
 }
 
+async fn expanding_posts(groups: &Groups, group: GroupId) -> Result<Vec<ExpandingPost>, Status> {
+    let reply = groups.query_bytes(group, Bytes::from_static(ExpandingPost::QUERY), TIMEOUT).await;
+    ExpandingPost::decode_reply(&reply.map_err(unreadable)?)
+        .ok_or_else(|| Status::unavailable("a partition returned an invalid list of posts"))
+}
+
 /// One call.
 struct Step<'a> {
     service: &'a QueueSweepService,
     edit: Edit,
     mailing: Option<u64>,
     sender: Option<Address>,
-    /// By mailing, whether its From field names the sender.
-    is_by_sender: HashMap<u64, bool>,
+    /// By mailing and sending list, whether the message is from the sender, or has passed through that list.
+    is_by_sender: HashMap<(u64, ListId), bool>,
     response: SweepQueueResponse,
 }
 
 impl Step<'_> {
     async fn run(mut self, cursor: QueueCursor) -> Result<SweepQueueResponse, Status> {
         let mut next = (!cursor.next_id.is_empty()).then(|| parse_id(&cursor.next_id)).transpose()?;
-        let (mut partition, begun) = (cursor.partition.max(1), Instant::now());
+        let mut partition = cursor.partition.max(1);
         self.response.partitions = self.service.editor.groups.partition_count();
+        let empty = self.empty_partitions_after(partition).await;
+        let begun = Instant::now();
         while partition <= self.response.partitions {
+            if empty.contains(&partition) {
+                partition += 1;
+                continue;
+            }
             if begun.elapsed() >= STEP_TIMEOUT || self.response.mailings.len() >= STEP_MAILINGS {
                 let next_id = next.map(|id| id.to_string()).unwrap_or_default();
                 self.response.cursor = Some(message!(QueueCursor { partition, next_id }));
@@ -136,6 +151,22 @@ impl Step<'_> {
         Ok(self.response)
     }
 
+    /// The later partitions that are known to have no post in expansion, and no entry in the range of the request.
+    async fn empty_partitions_after(&self, partition: u32) -> HashSet<u32> {
+        let (groups, (first, last)) = (&self.service.editor.groups, id_range(self.mailing));
+        let check = |number| async move {
+            let (group, any_entry) = (GroupId(number), OriginQuery::Range { first, last, limit: 1 });
+            let is_empty = expanding_posts(groups, group).await.ok()?.is_empty()
+                && accounts::query(groups, group, any_entry).await.ok()?.is_empty();
+            is_empty.then_some(number)
+        };
+        let later = (partition..=self.response.partitions).skip(1);
+        let checks: Vec<_> = later.map(|number| check(number).boxed()).collect();
+        let checked = futures::stream::iter(checks).buffer_unordered(CONCURRENT_CHECKS);
+        let in_time: Vec<_> = checked.take_until(tokio::time::sleep(STEP_TIMEOUT)).collect().await;
+        in_time.into_iter().flatten().collect()
+    }
+
     /// Handles the page that begins at `next`, and returns the start of the following one.
     async fn page(&mut self, group: GroupId, next: Option<QueueId>) -> Result<Option<QueueId>, Status> {
         // Posts come first: a copy is then either found by the pages, or queued after its post was changed.
@@ -143,9 +174,10 @@ impl Step<'_> {
             self.posts(group).await?;
         }
         let (service, (first, last)) = (self.service, id_range(self.mailing));
-        let query = OriginQuery::Range { first: next.unwrap_or(first).max(first), last, limit: PAGE };
+        let limit = if next.is_none() || self.edit.action == Action::Bounce { PAGE } else { LARGE_PAGE };
+        let query = OriginQuery::Range { first: next.unwrap_or(first).max(first), last, limit };
         let page = accounts::query(&service.editor.groups, group, query).await?;
-        let next = page.get(PAGE as usize - 1).and_then(|(entry, _)| entry.id.0.checked_add(1)).map(QueueId);
+        let next = page.get(limit as usize - 1).and_then(|(entry, _)| entry.id.0.checked_add(1)).map(QueueId);
         let mut selected = Vec::new();
         for (entry, origin) in page {
             if self.is_selected(group, &entry).await? {
@@ -168,7 +200,7 @@ impl Step<'_> {
             .map(|(entry, origin)| act_on(editor, group, entry, origin, edit).boxed())
             .collect();
         // A bounce loads its message.
-        let at_once = if edit.action == Action::Bounce { super::AT_ONCE } else { CONCURRENT_EDITS };
+        let at_once = if edit.action == Action::Bounce { super::AT_ONCE } else { LARGE_PAGE as usize };
         let mut edits = futures::stream::iter(edits).buffer_unordered(at_once);
         while let Some(edited) = edits.next().await {
             match edited? {
@@ -188,10 +220,7 @@ impl Step<'_> {
     async fn posts(&mut self, group: GroupId) -> Result<(), Status> {
         let service = self.service;
         let groups = &service.editor.groups;
-        let reply = groups.query_bytes(group, Bytes::from_static(ExpandingPost::QUERY), TIMEOUT).await;
-        let posts = ExpandingPost::decode_reply(&reply.map_err(unreadable)?)
-            .ok_or_else(|| Status::unavailable("a partition returned an invalid list of posts"))?;
-        for ExpandingPost { post, is_held, .. } in posts {
+        for ExpandingPost { post, is_held, .. } in expanding_posts(groups, group).await? {
             let (mailing, list) = (mailing_of(post.id), groups.directory().kept_list(post.list));
             let is_from = self.sender.is_none()
                 || self.is_author(&post.author)
@@ -256,10 +285,11 @@ impl Step<'_> {
         if self.is_list(&list) {
             return Ok(true);
         }
-        if let Some(known) = self.is_by_sender.get(&mailing_of(entry.id)) {
+        let key = (mailing_of(entry.id), list.id);
+        if let Some(known) = self.is_by_sender.get(&key) {
             return Ok(*known);
         }
-        // A copy does not record its author, so one message of each mailing is read.
+        // A copy records neither its author nor an outer list, so one message of each list in a mailing is read.
         let service = self.service;
         let groups = &service.editor.groups;
         let memory = groups.memory().load(entry.size as usize, WHOLE_READ_COPIES).await;
@@ -268,8 +298,10 @@ impl Step<'_> {
         let reply = groups.query(group, &Query::QueueEntry(entry.id), TIMEOUT).await.map_err(unreadable)?;
         let Reply::QueueEntry(Some((_, body))) = reply else { return Ok(false) };
         let is_author = quorumail_authentication::author(&body).is_some_and(|author| self.is_author(&author));
-        self.is_by_sender.insert(mailing_of(entry.id), is_author);
-        Ok(is_author)
+        let outer = self.sender.as_ref().and_then(|sender| groups.directory().list_named(sender));
+        let is_selected = is_author || outer.is_some_and(|outer| has_passed(&body, &outer.address));
+        self.is_by_sender.insert(key, is_selected);
+        Ok(is_selected)
     }
 
     /// The list that sends this copy.
