@@ -38,7 +38,6 @@ async fn snapshot(
     let listed = mailbox.folders().await?;
     let subscriptions = mailbox.subscriptions().await?;
     let keys: Vec<FolderKey> = listed.iter().map(|folder| folder.id).collect();
-    watch.cover(mailbox, &keys);
     let mut metadata = BTreeMap::new();
     if with_metadata {
         for ((folder, entry), version) in mailbox.metadata_versions(&keys).await? {
@@ -58,5 +57,6 @@ async fn snapshot(
         let readable = rights.contains(Rights::READ);
         folders.insert(folder.id.0, WatchedFolder { folder: folder_out(folder), personal, readable });
     }
+    watch.cover(mailbox, &keys);
     Ok(Snapshot { folders, metadata, watch: Box::new(OpenWatch(watch)) })
 }

@@ -62,11 +62,14 @@ pub struct AccountWatch {
 }
 
 impl AccountWatch {
-    /// Declares the folders that were read after this watch was made. If one is in a mailbox that it does not follow,
-    /// [`AccountWatch::changed`] returns at once, so that the caller makes a new watch with these folders.
+    /// Declares the folders that were read after this watch was made, once their rights have been read too. If one is
+    /// in a mailbox that it does not follow, or the rights have changed meanwhile, [`AccountWatch::changed`] returns at
+    /// once, so that the caller makes a new watch with these folders.
     pub fn cover(&mut self, mailbox: &Mailbox, folders: &[FolderKey]) {
         let mut holders = folders.iter().filter_map(|folder| mailbox.holder_of(*folder));
         self.is_outdated |= holders.any(|holder| !self.mailboxes.contains(&holder));
+        // The caller may have seen the change. If it were undone before `changed` compares, nothing would report that.
+        self.is_outdated |= grants_of(&self.groups, self.user) != self.grants;
     }
 
     /// Returns when a folder, its messages, its annotations or the user's rights may have changed. Cancel safe.
