@@ -11537,9 +11537,11 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
+            timeoutSeconds: 10
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
+            timeoutSeconds: 5
           resources:
             limits:
               memory: 768Mi

@@ -104,12 +104,15 @@ spec:
             - {name: console-http, containerPort: 8091}
             {{- end }}
             {{- end }}
+          {{- /* A round over 50,000 mailboxes can delay an answer by more than the default of one second. */}}
           livenessProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
+            timeoutSeconds: 10
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
+            timeoutSeconds: 5
           resources: {{- toYaml .Values.operator.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
