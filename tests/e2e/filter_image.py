@@ -35,7 +35,8 @@ def layer() -> bytes:
     libraries = sorted(set(re.findall(r"(/\S+) \(0x", linked)))
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", dereference=True) as archive:
-        for path in PROGRAMS + libraries + DIRECTORIES:
+        # Without the cache, the linker misses the libraries of a compiler that is installed beside the system's.
+        for path in [*PROGRAMS, *libraries, "/etc/ld.so.cache", *DIRECTORIES]:
             archive.add(path)
         # As in ClamAV's image for Debian 13.
         signatures = tarfile.TarInfo("var/lib/clamav")
