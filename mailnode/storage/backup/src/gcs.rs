@@ -33,6 +33,8 @@ pub(crate) fn connect(
         .with_http_connector(transport)
         .with_retry(retry(limits))
         .with_base_url(bucket.service.url.trim_end_matches('/'))
+        // A bulk deletion uses the JSON API, whose errors lack the codes that tell of a retention policy or a hold.
+        .with_disable_bulk_delete(true)
         .with_bucket_name(&bucket.name);
     let other_identity = || bad("the identity of another provider cannot access Google Cloud".to_owned());
     match &limits.temporary_credentials {
