@@ -94,12 +94,19 @@ def test_remote_mail_is_retried_delivered_once_and_reported_when_it_fails(relay)
 
 
 def test_a_queue_owned_by_a_lost_node_goes_on_elsewhere(tmp_path):
-    handler, controller = sink(["451 4.3.0 later"] * 6)
+    # The relay defers every attempt until the node that makes them is dead.
+    handler, controller = sink(["451 4.3.0 later"] * 100)
     try:
         with Dev(tmp_path, {"people.yaml": people(["alice"]), "cluster.yaml": with_relay(controller.port)}, nodes=3, restart=False) as dev:
             msg = mail.message("alice@example.org", "friend@remote.example", "goes on")
-            submit(dev, msg, "friend@remote.example", node=0)
-            dev.kill(0)
+            submit(dev, msg, "friend@remote.example")
+
+            def senders():
+                logs = {node: (tmp_path / "data" / f"node-{node}" / "mailnode.log").read_text() for node in dev.nodes}
+                return [node for node, log in logs.items() if '"status":"deferred"' in log]
+
+            dev.kill(mail.wait_for(senders, what="the first attempt")[0])
+            handler.answers = []
             mail.wait_for(lambda: len(handler.messages) >= 1, within=60, what="delivery by another node")
             assert msg["X-Token"].encode() in handler.messages[0].content
     finally:
