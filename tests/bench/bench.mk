@@ -12,18 +12,12 @@ bench: bench-packages ## Over an hour of benchmarks: mail beside Postfix and Dov
 	$(BENCH) $(PYTHON) tests/bench/zones.py
 	$(BENCH) $(PYTHON) tests/bench/office.py
 	$(BENCH) $(PYTHON) tests/bench/filtered.py
-	$(BENCH) $(PYTHON) tests/bench/rules.py
 	$(BENCH) $(PYTHON) tests/bench/plan.py
-	$(BENCH) $(PYTHON) tests/bench/recall.py
 	$(BENCH) $(PYTHON) tests/bench/signed.py
 	$(BENCH) $(PYTHON) tests/bench/silent_hosts.py
-	$(BENCH) $(PYTHON) tests/bench/dead_domains.py
 	$(BENCH) $(PYTHON) tests/bench/mailing.py
-	$(BENCH) $(PYTHON) tests/bench/trace.py
-	$(BENCH) $(PYTHON) tests/bench/console.py
 	$(BENCH) $(PYTHON) tests/bench/large.py
 	$(BENCH) $(PYTHON) tests/bench/webmail.py
-	$(BENCH) $(PYTHON) tests/bench/calendars.py
 	$(BENCH) $(PYTHON) tests/bench/budget.py
 	$(BENCH) $(PYTHON) tests/bench/scale.py
 	$(BENCH) $(PYTHON) tests/bench/move.py
@@ -34,7 +28,6 @@ bench: bench-packages ## Over an hour of benchmarks: mail beside Postfix and Dov
 	$(BENCH) $(PYTHON) tests/bench/backup.py --elsewhere /dev/shm
 	$(MAKE) cluster image-archive PROFILE=release
 	$(WITH_S3) $(BENCH) $(PYTHON) tests/bench/recovery.py
-	$(WITH_S3) $(BENCH) $(PYTHON) tests/bench/verification.py
 	$(ON_CLUSTER) $(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 100,1000,10000 --credentials hash --with-finalizers || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_scale.py --counts 10000 --credentials hash --unrelated 10000 --applied-first --passwords 3 || status=$$?; \
 	$(BENCH) $(PYTHON) tests/bench/kubernetes_node_loss.py --losses 4 || status=$$?; \

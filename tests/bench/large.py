@@ -23,7 +23,6 @@ import json
 import random
 import re
 import resource
-import runpy
 import statistics
 import subprocess
 import tempfile
@@ -32,11 +31,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 
 from bench import BIN, PASSWORD
 from budget import status_mib
 from comparison import cluster
+from console_pages import PAGES as CONSOLE_PAGES
+from console_pages import page_reader, tickets
 from failover import SETTLE, Writer, gap, metric, wait_balanced
 from idle_clients import REFUSED, IdleClients
 from sweep import load
@@ -45,9 +45,6 @@ from workday import raise_file_limit
 
 import mail
 from console import ADMIN, ALICE, Console, documents, mailbox, manifest, passwords
-
-# Not imported, because the test kit has the same name.
-CONSOLE = runpy.run_path(str(Path(__file__).with_name("console.py")))
 
 NODES = 3
 TIMEOUT, RECONNECT_TIMEOUT = 1800, 300
@@ -94,7 +91,7 @@ COMMANDS = {
     f"diagnose {USER}": ONE,
     "ticket list": ONE,
 }
-PAGES = [*CONSOLE["PAGES"], "/mailboxes/?state=full", f"/lists/{LIST}", "/lists/part0@example.org",
+PAGES = [*CONSOLE_PAGES, "/mailboxes/?state=full", f"/lists/{LIST}", "/lists/part0@example.org",
          f"/diagnose/?address={USER}"]
 # The pages that search, count or sort all accounts, or read lists that have all as members.
 PAGES_OF_ALL = {"/", "/mailboxes/?q=user42", "/mailboxes/?state=full", "/unused/", "/compliance/", "/lists/", "/held/",
@@ -219,7 +216,7 @@ class Run:
     def pages(self) -> Figures:
         session, figures = self.console.login(ADMIN), {}
         routes = re.findall(r">GET</td>\s*<td[^>]*>([^<{]*)</td>", session.get("/access/").text.split('id="routes"')[1])
-        with CONSOLE["page_reader"](session) as read:
+        with page_reader(session) as read:
             for page in dict.fromkeys(PAGES + routes):
                 path = page.format(middle=TICKETS // 2, last=len(self.users) // 50)
                 if (status := read(path).status) == 200:
@@ -332,7 +329,7 @@ def running(directory: str, count: int, options: argparse.Namespace) -> Iterator
         start = Figure(1000 * (time.monotonic() - begun), ALL, 1000 * cpu_seconds(run.servers))
         console.__enter__()
         mail.wait_for(lambda: all(has_newest_format(console.dev, node) for node in range(NODES)), 60, 1, "the format")
-        run.command("ticket", "import", "-", stdin=CONSOLE["tickets"](TICKETS, count))
+        run.command("ticket", "import", "-", stdin=tickets(TICKETS, count))
         yield run, start
     finally:
         console.__exit__()
