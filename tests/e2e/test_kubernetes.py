@@ -628,7 +628,10 @@ def assert_mail_went_on(ledger):
 def judged_by_gitops(service):
     """What Flux and Argo CD take the cluster for."""
     cluster = service.get("-n", NAMESPACE, "mailcluster", "mail")
-    return kstatus(cluster), health(cluster)["status"]
+    argo = health(cluster)
+    if argo["status"] == "Degraded":
+        print(f"Argo CD: {argo['message']}")
+    return kstatus(cluster), argo["status"]
 
 
 def all_new(service, before):

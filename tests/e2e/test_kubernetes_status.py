@@ -88,7 +88,9 @@ def test_hibernation_keeps_the_mail_and_a_quota_that_prevents_waking_is_named(cl
     before = inbox(site), kept(), uid_of_mail()
     site.patch(hibernate=True)
     site.reaches("Ready", "Hibernated")
-    assert not get(site, "pods")["items"]
+    # The object of a pod that has ended stays until the kubelet removes it.
+    assert not get(site, "pods", "--field-selector=status.phase!=Succeeded,status.phase!=Failed")["items"]
+    eventually(lambda: not get(site, "pods")["items"], "the removal of the pods")
     assert kstatus(get(site, "mailcluster", "mail")) == "InProgress"
     assert says(site, "backuppolicy", "nightly", "spec.hibernate")["status"] == "True"
     status = subprocess.run([BIN / "quorumail", "-n", NAMESPACE, "status"], env=cluster.env,
