@@ -4,6 +4,7 @@ import base64
 import email.header
 import quopri
 import random
+import re
 import unicodedata
 
 import pytest
@@ -47,7 +48,8 @@ def text_part(dice):
         [("8bit", bytes), ("base64", base64.encodebytes), ("quoted-printable", quopri.encodestring)]
     )
     header = f"Content-Type: text/plain; charset={charset}\r\nContent-Transfer-Encoding: {encoding}\r\n\r\n"
-    return header.encode() + encode(text.encode(charset, "ignore"))
+    # A word that the charset lacks leaves two spaces, which equal one here but not in Dovecot.
+    return header.encode() + encode(re.sub(b" +", b" ", text.encode(charset, "ignore")))
 
 
 def message(dice, number):
@@ -154,6 +156,7 @@ DIFFICULT = {
     "BODY HAUPTSTRASSE BODY ΟΔΌΣ": single("Subject: x", "Hauptstraße, οδός"),
     "BODY 請求書": single("Content-Type: text/plain; charset=iso-2022-jp", "請求書です".encode("iso-2022-jp").decode()),
     "TO user@domain.example": single("To: <user (comment)@ (another) domain.example>"),
+    'BODY "signed and sealed"': single("Subject: x", "signed  and\r\nsealed"),
 }
 
 
