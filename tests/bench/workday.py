@@ -55,8 +55,9 @@ PEER = "Postfix + Dovecot"
 RATES = {"receive": 18, "send": 3.6, "sync": 18, "search": 1.8}
 IDLE_SHARE = 0.25
 MAX_CONCURRENT_ACTIONS = 100
-# Servers that each use no more cores than this have finished their background work.
-QUIET_CORES = 0.025
+# Servers that each use no more cores than this have finished their background work. An idle node with 256 partitions
+# takes about half of it.
+QUIET_CORES = 0.05
 # A run is reported in periods, to show what grows.
 MIN_PERIODS, MAX_PERIOD_SECONDS = 6, 600
 # The mailnodes' metrics of memory, by the title of their column.
